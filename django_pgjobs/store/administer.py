@@ -48,6 +48,7 @@ class RedrivenJob:
     queue_name: str
     is_redriven: bool
     is_dependent: bool
+    has_run: bool
 
 
 @dataclass(frozen=True, slots=True)

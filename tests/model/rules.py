@@ -175,7 +175,10 @@ class Queue:
         members = [self.draft(replace(request, batch=name)) for request in requests]
         batch = self.batches[name] = Batch(created_at=self.now)
         for member in members:
-            _, (job, *_) = self.find_or_write(replace(member, position=self.last_position()))
+            _, found = self.find_or_write(replace(member, position=self.last_position()))
+            # Of several holders, a plain enqueue gets the newest, preferably without parents.
+            newest = max(found, key=lambda one: (not one.shares_key, one.name))
+            job = found[0] if member.replace else newest
             if job.batch != name:
                 batch.outsiders.add(job.name)
         for option, request in callbacks.items():

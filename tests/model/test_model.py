@@ -29,6 +29,14 @@ def test_the_package_agrees_with_the_model():
 @pytest.mark.thorough
 @pytest.mark.process
 @pytest.mark.slow
+def test_rare_games_agree_too():
+    """A fallback is redriven beside a duplicate, and a retry that is due is postponed."""
+    assert run_driver(seed=4, games=[46, 72])["cases"] == []
+
+
+@pytest.mark.thorough
+@pytest.mark.process
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_bugs_that_the_next_release_fixed_are_found_in_an_old_one(tmp_path):
     releases = {str(release): release for release in RELEASES}

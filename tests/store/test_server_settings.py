@@ -62,7 +62,7 @@ def test_models_read_durations_in_any_style(configure, style):
     queues = QueueConfig.objects
     queues.create(pk="mail", target=target)
 
-    queue = queues.get(target=Subquery(queues.values("target")))
+    queue = queues.get(target=Subquery(queues.values("target")[:1]))
 
     assert (queue.target, queue.priority_aging) == (target, None)
     assert queues.all()[:1].aggregate(longest=Max("target")) == {"longest": target}

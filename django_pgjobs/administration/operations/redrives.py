@@ -126,11 +126,13 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         unmet = find_unmet(connection(), chosen)
         found = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
         redriven = [job for job in found if job.is_redriven]
+        # A job that may never run holds no shared key against the dependents.
+        gates = hold_jobs(connection(), [job.id for job in redriven if not job.has_run])
         dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
         returned = [job.id for job in redriven + dependents]
         delete_positions(connection(), returned)
         assign_positions(connection(), sorted(returned))
-        gates = hold_dependents(connection(), returned) + hold_jobs(connection(), returned)
+        gates += hold_dependents(connection(), returned) + hold_jobs(connection(), returned)
         unblock_after_commit(gates)
         wake_queues(connection(), Counter(job.queue_name for job in redriven))
         if returned:

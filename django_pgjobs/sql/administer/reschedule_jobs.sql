@@ -10,7 +10,7 @@
 --
 -- A suspended workflow is left out: its wait has its own deadline, and may end earlier.
 --
--- A postponed job loses its turn in its group, so that others can run until it is due.
+-- A postponed job loses its turn in its group, so that others can run until it is due, unless it has started.
 --
 -- Returns `id` and `tenant_id` of each job found; `is_rescheduled` (false, and the job is unchanged, if it would
 -- have expired by then); `queue_name` if it is now pending; and the `gate` to check (its held_by, or its group).
@@ -21,6 +21,8 @@ WITH found AS MATERIALIZED (
         job.tenant_id,
         job.status,
         job.held_by,
+        job.attempt,
+        job.keeps_turn,
         @expires_by(job, due.scheduled_at) AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
@@ -31,6 +33,8 @@ WITH found AS MATERIALIZED (
             jobs_active.tenant_id,
             jobs_active.status,
             jobs_active.held_by,
+            jobs_active.attempt,
+            jobs_active.group_key IS NOT NULL AND jobs_active.started_at IS NOT NULL AS keeps_turn,
             jobs_active.expires_at,
             jobs_active.started_at
         FROM jobs_active
@@ -50,6 +54,8 @@ planned AS MATERIALIZED (
             WHEN found.is_due AND found.status = 'blocked' THEN 'blocked'
             WHEN found.is_due THEN 'pending'
             WHEN found.status IN ('failed', 'retryable') THEN found.status
+            WHEN found.keeps_turn AND found.attempt > 0 THEN 'failed'
+            WHEN found.keeps_turn THEN 'retryable'
             ELSE 'scheduled'
         END::job_status AS status
     FROM found
