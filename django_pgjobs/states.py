@@ -56,10 +56,8 @@ TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
     **dict.fromkeys(
         WAITING, frozenset({JobStatus.PENDING, JobStatus.BLOCKED, JobStatus.CANCELLED})
     ),
-    JobStatus.BLOCKED: frozenset({JobStatus.SCHEDULED, JobStatus.PENDING, JobStatus.CANCELLED}),
-    JobStatus.PENDING: frozenset(
-        {JobStatus.RUNNING, JobStatus.SCHEDULED, JobStatus.BLOCKED, JobStatus.CANCELLED}
-    ),
+    JobStatus.BLOCKED: WAITING | {JobStatus.PENDING, JobStatus.CANCELLED},
+    JobStatus.PENDING: WAITING | {JobStatus.RUNNING, JobStatus.BLOCKED, JobStatus.CANCELLED},
     JobStatus.RUNNING: frozenset(
         {
             JobStatus.COMPLETED,

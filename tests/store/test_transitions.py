@@ -78,6 +78,17 @@ def put_off(connection, job):
     reschedule_jobs(connection, [job.id], at=None, delay=-60 * PAST)
 
 
+def put_off_in_group(attempt):
+    def way(connection, job):
+        ActiveJob.objects.update(group_key="a", started_at=job.created_at)
+        ActiveJob.objects.update(attempt=attempt, claims=attempt)
+        put_off(connection, job)
+        # The invariants would miss the job's position and its earlier attempt.
+        ActiveJob.objects.update(group_key=None, started_at=None, attempt=0, claims=0)
+
+    return way
+
+
 def ending(outcome, **values):
     return lambda connection, job: end(connection, job, outcome, **values)
 
@@ -109,6 +120,8 @@ WAYS = {
     ("pending", "running"): [claim],
     ("blocked", "scheduled"): [put_off],
     ("pending", "scheduled"): [put_off],
+    **{(status, "failed"): [put_off_in_group(1)] for status in ("blocked", "pending")},
+    **{(status, "retryable"): [put_off_in_group(0)] for status in ("blocked", "pending")},
     ("running", "completed"): [complete],
     ("running", "failed"): [ending(Outcome.FAILED), ending(Outcome.TIMEOUT)],
     ("running", "blocked"): [refuse],
