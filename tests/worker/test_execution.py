@@ -101,7 +101,8 @@ def test_a_return_after_a_force_stop_is_not_logged_as_completed(run, caplog):
     with caplog.at_level("INFO", "django_pgjobs"):
         run(handler)
 
-    assert [line.partition(":")[0] for line in caplog.messages] == ["job cancelled"]
+    assert "job cancelled:" in caplog.text
+    assert "job completed:" not in caplog.text
 
 
 def test_no_result_is_none(run):

@@ -19,7 +19,7 @@ from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
 from ...models.internal import JobDependency
 from ...models.waits import current_waits
-from ...states import JobStatus
+from ...states import EXPIRED, JobStatus
 from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
@@ -165,6 +165,9 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
 
 def was_interrupted(job: CompletedJob) -> bool:
     """Return whether a job's handler was cut short, perhaps after it had done its work."""
+    if job.fingerprint == EXPIRED:
+        # A Celery task is claimed before it turns out to have expired.
+        return False
     # A redrive clears started_at, but not the claims.
     has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
     return job.error_class in INTERRUPTIONS or (job.status == JobStatus.CANCELLED and has_run)

@@ -9,6 +9,7 @@ from celery import signals
 from celery.exceptions import WorkerLostError
 
 from django_pgjobs import operations
+from django_pgjobs.administration.operations.forecasts import was_interrupted
 from django_pgjobs.celery.periodic_tasks import _find_job
 from django_pgjobs.definitions.attempts.context import running_job
 from django_pgjobs.exceptions import OperationError
@@ -85,6 +86,7 @@ class TestCancelling:
         operations.cancel(job_id) if how == "cancelled" else run_jobs()
 
         assert "pgjobs_redrive" in str(diagnose(job_id))
+        assert not was_interrupted(CompletedJob.objects.get(pk=job_id))
 
 
 @pytest.mark.filterwarnings("ignore:Exception raised outside body")
