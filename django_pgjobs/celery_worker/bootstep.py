@@ -13,6 +13,7 @@ from ..celery import internals
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
 from ..celery.options import TransportOptions
+from ..celery.transport import BrokerUnavailable
 from ..conf import get_settings
 from ..management.preflight import wait_for_schemas
 from ..management.worker_process import maintenance_threads
@@ -37,16 +38,19 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
     def create(self, parent: Any) -> None:
         """Create the worker before Celery's strategies take hold of the pool's methods."""
         self._worker = CeleryWorker(parent)
+        # Not among the transport's own, or kombu would retry a send in a broken transaction.
+        parent.connection_errors += (BrokerUnavailable,)
         if get_settings().encrypt:
             # Broadcast tasks and custom strategies reach a child without a job.
             protect_process()
             signals.worker_process_init.connect(lambda **_: protect_process(), weak=False)
 
     def start(self, parent: Any) -> None:
-        """Connect the worker to the consumer, which also starts again after a socket error."""
+        """Connect the worker to the consumer, which starts again after a connection error."""
         transport, pool = parent.connection.transport, self._worker.pool
         transport.worker, pool.wake = self._worker, transport.wake
         pool.release(lambda one: one.request is not None and one.request.time_start is None)
+        wait_for_schemas(self._worker.served, is_stopped=internals.is_worker_stopping)
         if self._running is None:
             internals.keep_sent_tasks(parent.pool)
             self._running = ExitStack()
@@ -64,7 +68,6 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def _start_threads(self, app: Any, running: ExitStack) -> None:
         worker = self._worker
-        wait_for_schemas(worker.served, is_stopped=internals.is_worker_stopping)
         # Celery forks whenever it replaces a child.
         isolate_forks()
         if not is_test_run():

@@ -98,6 +98,25 @@ def test_it_outlasts_an_outage_longer_than_the_lease(processes, start, events, c
     assert len(events("gated")) == 1
 
 
+@pytest.mark.usefixtures("quiet_bus")
+def test_it_outlasts_an_outage_during_its_start(app, processes, events, conninfo, tmp_path):
+    configure(processes, accept_content=["json"], worker_concurrency=1)
+    processes.environment["CELERY_TEST_GATE"] = str(gate := tmp_path / "gate")
+    options = ["--loglevel=INFO", "--task-events", f"--include={__package__}.slow_start"]
+    worker = processes.start("-A", tasks.__name__, "worker", *options, module="celery")
+    wait_until(lambda: events("gated"), "it is about to mingle")
+
+    with outage(conninfo, processes.connection):
+        gate.touch()
+        processes._wait_for_line(worker, "BrokerUnavailable")
+        assert "Unrecoverable" not in worker.output()
+
+    assert error_of(tasks.add.delay(1, 2)) == 3
+    wait_until(lambda: app.control.inspect(limit=1).clock(), "it answers commands")
+    worker.send(signal.SIGTERM)
+    assert worker.wait() == 0
+
+
 def test_children_come_and_go_and_operators_pause_and_drain(processes, start, events):
     operations.pause("feeds")
     paused = tasks.add.apply_async((0, 0), queue="feeds")
