@@ -115,7 +115,7 @@ brokers: $(READY) ## kill relay, broker and database in turn: make brokers EVENT
 	PGJOBS_EVENTS=$(EVENTS) $(BIN)/python -m pytest -v -m thorough \
 	    tests/outbox/test_kills.py tests/celery/test_lane.py
 
-celery-suite: $(READY) ## run Celery's own integration tests against our worker; needs redis-server
+celery-suite: $(READY) ## run Celery's own integration tests against both workers; needs redis-server
 	$(BIN)/python -m tests.celery.suite
 
 celery-addons: $(READY) ## run Celery's add-ons and Flower on the transport; needs redis-server and Chromium

@@ -122,6 +122,7 @@ class OperatedQueue(Queue):
         if not job.is_unfinished:
             job.is_erased, job.tags = True, ()
             self.periods = {k: p for k, p in self.periods.items() if p.holder != job.name}
+            self.latest = {k: one for k, one in self.latest.items() if one.name != job.name}
 
     def apply_retention(self, weeks):
         """Delete old history. That never changes what happens to the jobs that remain."""

@@ -201,7 +201,8 @@ class Queue:
 
     def may_join(self, job):
         members = self.members(job.batch)
-        is_open = not members or any(member.is_unfinished for member in members)
+        is_unused = not members and not any(job.batch in one.parents for one in self.jobs.values())
+        is_open = is_unused or any(member.is_unfinished for member in members)
         # Anything that is newer than the batch may itself be waiting for the batch.
         may_form_cycle = any(
             name in self.batches
