@@ -92,7 +92,7 @@ class OperatedQueue(Queue):
         if job.status != "waiting" or (moved.queue, moved.kind) == (job.queue, job.kind):
             return "skipped"
         if moved.kind != job.kind and (
-            (job.key and (job.declared.debounce or job.shares_key))
+            (job.key and (job.declared.debounce or job.shares_key or job.has_shared_key))
             or moved.declared.debounce
             or moved.declared.unique_for
             or (moved.declared.unique_by and not job.is_released)

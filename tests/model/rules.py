@@ -137,6 +137,10 @@ class Queue:
             raise Refused("JobAlreadyStarted")
         if duplicates and new.if_started == "skip":
             return "found", duplicates
+        new.has_shared_key = any(
+            job.status == "running" and not (job.shares_key or self.successor(job))
+            for job in duplicates
+        )
         self.supersede(self.write(new))
         return "added" if duplicates else "created", [new]
 
@@ -158,7 +162,8 @@ class Queue:
             job.group, job.position, job.has_turn = new.group, self.last_position(), False
 
     def write(self, job):
-        if any((self.jobs | self.batches)[parent].is_deleted for parent in job.parents):
+        parents = {*job.parents, *self.outsiders(job.parents)}
+        if any((self.jobs | self.batches)[parent].is_deleted for parent in parents):
             raise Refused("EnqueueError")
         if self.outsiders(job.after) & {*job.after_failed}:
             raise Refused("InvalidOption")

@@ -117,6 +117,8 @@ class Job(Request):
     conditions: set
     #: Whether it can exist beside duplicates: see ``Queue.holders``.
     shares_key: bool = False
+    #: Whether ``replace`` wrote it while the holder of its key was running.
+    has_shared_key: bool = False
     is_redriven: bool = False
     is_asked_to_stop: bool = False
     is_erased: bool = False
