@@ -243,7 +243,9 @@ class Queue:
             return "wait"
         if any(parent.has_failed for parent in self.expand(job.after)):
             return "unmet"
-        if any(self.jobs[name].is_unneeded for name in job.after if name in self.jobs):
+        # An outsider stands in for a member whose work was needed.
+        named = {*job.after, *self.outsiders(job.after)}
+        if any(self.jobs[name].is_unneeded for name in named if name in self.jobs):
             return "unneeded"
         if job.after_failed and not any(one.has_failed for one in self.expand(job.after_failed)):
             return "unneeded"
