@@ -48,7 +48,7 @@ class OperatedQueue(Queue):
             job.expires_at = None
         job.status, job.attempts, job.is_cancelled_by_parents = "waiting", 0, False
         job.is_unneeded, job.is_released = False, job.has_run
-        job.has_run = job.has_turn = job.is_asked_to_stop = False
+        job.has_run = job.has_turn = job.is_asked_to_stop = job.has_erased_successor = False
         job.is_redriven = True
         return "redriven"
 
@@ -122,6 +122,9 @@ class OperatedQueue(Queue):
         if not job.is_unfinished:
             job.is_erased, job.tags = True, ()
             self.periods = {k: p for k, p in self.periods.items() if p.holder != job.name}
+            for other in self.unfinished():
+                if self.successor(other) == job.name and not other.declared.debounce:
+                    other.has_erased_successor = True
             self.latest = {k: one for k, one in self.latest.items() if one.name != job.name}
 
     def apply_retention(self, weeks):

@@ -321,6 +321,8 @@ class Queue:
             self.end(job, "completed")
         elif self.successor(job):
             self.hand_over(job)
+        elif job.has_erased_successor:
+            self.end(job, "cancelled", is_unneeded=True)
         elif ending == "cancel" or job.is_asked_to_stop:
             self.end(job, "cancelled")
         elif ending == "snooze":

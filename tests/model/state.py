@@ -119,6 +119,8 @@ class Job(Request):
     shares_key: bool = False
     #: Whether ``replace`` wrote it while the holder of its key was running.
     has_shared_key: bool = False
+    #: Whether its successor was erased during this attempt, which is still its last.
+    has_erased_successor: bool = False
     is_redriven: bool = False
     is_asked_to_stop: bool = False
     is_erased: bool = False
