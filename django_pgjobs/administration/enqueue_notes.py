@@ -14,6 +14,7 @@ from ..conf import get_settings
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
 from ..parsing import short_repr
+from ..shards import shard_for
 from ..store.monitoring.queues import read_queues
 
 
@@ -41,6 +42,13 @@ def warn_of_start(at: datetime | None) -> Iterator[str]:
         yield _("%(start)s is in the past, so the job is due immediately.") % {
             "start": _format(at)
         }
+
+
+def warn_of_options(job: JobDefinition, options: Mapping[str, Any]) -> Iterator[str]:
+    """Warn if an enqueue with these options starts in the past, or in an unserved queue."""
+    queue = options.get("queue") or job.queue or get_settings().default_queue
+    yield from warn_of_start(options.get("at"))
+    yield from warn_of_queue(queue, shard_for(tenant=options.get("tenant", 0), queue=queue))
 
 
 def warn_of_queue(queue: str, shard: str) -> Iterator[str]:

@@ -219,6 +219,11 @@ def error_in(info: Any) -> BaseException:
     return error.exc if isinstance(error, ExceptionWithTraceback) else error
 
 
+def has_custom_strategy(task: Any) -> bool:
+    """Return whether a task takes its messages in its own way, perhaps without a Request."""
+    return bool(task.Strategy != "celery.worker.strategy:default")
+
+
 def requeues_lost(task: Any) -> bool:
     """Return whether Celery's worker requeues a task whose child process has died."""
     # With this option of Celery 5.7, it sends a retry instead.

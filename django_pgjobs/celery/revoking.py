@@ -10,7 +10,7 @@ from django.db import connections, transaction
 from django.db.models import QuerySet
 
 from .. import operations
-from ..conf import get_settings, get_shards
+from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import ActiveJob
 from ..shards import ask_each
@@ -19,6 +19,7 @@ from ..store.celery_bus import may_command
 from ..store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
 from ..store.roles import may_cancel
 from . import internals
+from .bus import bus_settings
 from .messages import STAMPS, TASK_ID, hash_stamps, task_id_of
 
 #: How many jobs to cancel in one transaction.
@@ -35,7 +36,7 @@ def is_celery_worker(worker_id: str | None) -> bool:
 
 def may_broadcast() -> bool:
     """Return whether this database role may send commands to Celery's own workers."""
-    return may_command(connections[next(iter(get_shards()))])
+    return may_command(connections[bus_settings().database])
 
 
 def task_jobs() -> QuerySet[ActiveJob]:

@@ -55,7 +55,7 @@ def list_worker_gaps(app: Any) -> Iterator[str]:
 
 def _list_consumer_gaps(app: Any) -> Iterator[str]:
     for name, task in app.tasks.items():
-        if task.Strategy != "celery.worker.strategy:default":
+        if internals.has_custom_strategy(task):
             yield f"the task {name} is called without its Strategy and may fail"
     for queue in list(app.amqp.queues.values()):
         if queue.exchange is not None and queue.exchange.type == "fanout":

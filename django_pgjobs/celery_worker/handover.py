@@ -10,7 +10,6 @@ from functools import partial
 from time import monotonic
 from typing import Any
 
-from celery import Task
 from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 
 from ..celery import internals
@@ -48,7 +47,7 @@ class Handover:
     @property
     def has_custom_strategy(self) -> bool:
         """Whether the task may run without a Request."""
-        return bool(self.task.Strategy != Task.Strategy)
+        return internals.has_custom_strategy(self.task)
 
     def fail(self, error: Exception, *, is_reported: bool) -> None:
         """End with an error. Unless Celery has reported it, the job is retried or settled."""

@@ -85,8 +85,9 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     first, is_over = None, False
     if wait.kind == "receive":
         is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
-        for name in unread_messages(job).values_list("sent_as", flat=True).distinct()[:20]:
-            if not is_over and (meant := find_misspelled(name, topics_of(wait))):
+        names = unread_messages(job).values_list("sent_as", flat=True).distinct()
+        for name in () if is_over else names[:20]:
+            if meant := find_misspelled(name, topics_of(wait)):
                 text += f" {describe_misnamed(name, meant)}"
     elif wait.is_watched:
         # What it waits for is on this shard.

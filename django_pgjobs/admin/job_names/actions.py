@@ -13,7 +13,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration import operations
 from ...administration.actors import User
-from ...administration.enqueue_notes import describe_input, warn_of_queue, warn_of_start
+from ...administration.enqueue_notes import describe_input, warn_of_options, warn_of_start
 from ...administration.operations.enqueueing import ENQUEUE_JOB, enqueue_job
 from ...administration.tenants import tenants_of
 from ...conf import get_settings
@@ -21,7 +21,7 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
-from ...shards import on_shard, shard_for
+from ...shards import on_shard
 from ..common.base import BIGINT, LinkedAdmin, reason_field
 from ..common.integer_field import IntegerField
 from ..common.links import admin_url
@@ -161,10 +161,8 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         if len(own) == 1:
             options.setdefault("tenant", *own)
         job, values = registry.get(request.GET["job"]), arguments.cleaned_data["arguments"]
-        note, past = (
-            describe_input(job, values, options.get("at")),
-            [*warn_of_start(options.get("at"))],
-        )
+        note = describe_input(job, values, options.get("at"))
+        past = list(warn_of_start(options.get("at")))
         # A warning after the job has run is too late. Scripts don't post this field.
         if past and request.POST.get("confirmed_at") not in {None, request.POST["at"]}:
             form.add_error("at", " ".join([*past, _("Submit the form again to confirm."), note]))
@@ -176,9 +174,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
             return None
         if made.created:
             page.message_user(request, _("The job was enqueued.") + " " + note, messages.SUCCESS)
-            queue = options.get("queue") or job.queue or get_settings().default_queue
-            shard = shard_for(tenant=options.get("tenant", 0), queue=queue)
-            for warning in (*past, *warn_of_queue(queue, shard)):
+            for warning in warn_of_options(job, options):
                 page.message_user(request, warning, messages.WARNING)
         else:
             text = _("No job was added, because this one has the same unique key.")

@@ -11,16 +11,14 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...administration.enqueue_notes import describe_input, warn_of_queue, warn_of_start
+from ...administration.enqueue_notes import describe_input, warn_of_options
 from ...administration.job_names import load_job
 from ...administration.operations.enqueueing import enqueue_job
-from ...conf import get_settings
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError, short_repr
-from ...shards import shard_for
 from ..arguments import add_reason_option, future, integer, tenant
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
@@ -71,9 +69,7 @@ class Command(DatabaseCommand):
         for name, known in find_unknown_queues(queues).items():
             self.warn(explain_queue(name, known))
         given = {name: options[name] for name in _OPTIONS if options[name] is not None}
-        queue = options["queue"] or definition.queue or get_settings().default_queue
-        shard = shard_for(tenant=options["tenant"] or 0, queue=queue)
-        for warning in (*warn_of_start(options["at"]), *warn_of_queue(queue, shard)):
+        for warning in warn_of_options(definition, given):
             self.warn(warning)
         made = enqueue_job(
             shell_user(), definition.name, arguments, reason=options["reason"], **given

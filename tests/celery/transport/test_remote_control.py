@@ -104,7 +104,7 @@ def test_two_workers_mingle_gossip_and_both_run_a_broadcast(app, start, noted):
     assert ask(app, "revoked", 2) == {"a@shop": ["order-1"], "b@shop": ["order-1"]}
     wait_until(
         lambda: ask(app, "neighbors", 2) == {"a@shop": ["b@shop"], "b@shop": ["a@shop"]},
-        "each has heard of the other",
+        "each has seen the other",
     )
 
     waiting = tasks.add.apply_async((1, 2), countdown=600)
