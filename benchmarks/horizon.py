@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import psycopg
 
-from django_pgjobs.maintenance.epochs import EpochKeeper
+from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
 from django_pgjobs.store.connections.sessions import connect
 
 from .consumers import Consumers, consumers

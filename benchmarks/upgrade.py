@@ -12,7 +12,7 @@ from django.core.management import call_command
 from django.db import connections
 from django.db.migrations.executor import MigrationExecutor
 
-from django_pgjobs.observability.schema import list_unapplied
+from django_pgjobs.observability.database.schema import list_unapplied
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 
 from .context import Context

@@ -99,11 +99,11 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     ``flush`` also sends this signal, without a plan.
     """
     # These need the app registry.
-    from .administration.declared_schedules import synchronize  # noqa: PLC0415
+    from .administration.cron.declared_schedules import synchronize  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
-    from .observability.schema import list_unapplied  # noqa: PLC0415
+    from .observability.database.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415

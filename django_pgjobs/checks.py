@@ -15,7 +15,7 @@ from django.core.files.storage import storages
 from django.db import connections, router
 from django.utils.module_loading import import_string
 
-from .celery.checks import list_problems as list_celery_problems
+from .celery.moving.checks import list_problems as list_celery_problems
 from .conf import find_function, get_settings, get_shards
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
@@ -178,7 +178,7 @@ def check_stored_schedules(
 ) -> list[CheckMessage]:
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
-    from .administration.schedule_warnings import find_warnings  # noqa: PLC0415
+    from .administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
 
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]

@@ -35,7 +35,7 @@ from django.db import OperationalError, connections
 from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
-from .observability.schema import explain_unusable
+from .observability.database.schema import explain_unusable
 from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
 from .worker.options import WorkerOptions

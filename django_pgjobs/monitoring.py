@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from .observability import diagnosis, errors
 from .observability.diagnosis import Diagnosis
-from .observability.health_report import report_health
 from .observability.scaling import read_wanted_slots
+from .observability.status.health_report import report_health
 from .parsing import Duration, parse_duration, parse_id
 from .producer.enqueued import EnqueuedJob
 from .producer.jobs import Job

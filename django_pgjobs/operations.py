@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 from uuid import uuid4
 
 from .administration import bulk, operations
-from .administration.actors import Actor
+from .administration.access.actors import Actor
 from .administration.bulk import Pace, Preview
 from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from .administration.inputs import (

@@ -191,7 +191,7 @@ NOT_AT_STARTUP = (
     "django_pgjobs.alerts",
     "django_pgjobs.backend",
     "django_pgjobs.maintenance",
-    "django_pgjobs.observability.findings",
+    "django_pgjobs.observability.database.findings",
     "django_pgjobs.outbox",
     "django_pgjobs.store.maintenance.upkeep",
     "django_pgjobs.store.monitoring",

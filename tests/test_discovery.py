@@ -11,7 +11,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 
 from django_pgjobs import enqueue
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_schedules
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.registry import registry

@@ -17,9 +17,9 @@ from django_pgjobs.administration import operations, schedules
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
-from django_pgjobs.maintenance.breakers import BreakerKeeper
-from django_pgjobs.maintenance.scheduler import Scheduler
+from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.maintenance.stager import Stager
+from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import QueueConfig, TenantConfig
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.waking import awake

@@ -12,7 +12,7 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString
 from django.utils.translation import gettext_lazy as _
 
-from ..administration.tenants import tenants_of
+from ..administration.access.tenants import tenants_of
 from ..models import ActiveJob, CompletedJob, JobAttempt
 from .common.base import ReadOnlyAdmin
 from .common.columns import moment, span

@@ -15,14 +15,14 @@ from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..administration.actors import may
+from ..administration.access.actors import may
+from ..administration.access.tenants import tenants_of
 from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
-from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.durations import age_of
 from ..observability.errors import summarize_errors
-from ..observability.mutes import is_muted
+from ..observability.status.mutes import is_muted
 from ..shards import on_shard
 from ..store.monitoring.errors import ErrorGroup
 from ..store.monitoring.mutes import list_muted_errors

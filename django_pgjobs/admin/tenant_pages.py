@@ -9,7 +9,7 @@ from django.db import connections
 from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
-from ..administration.tenants import tenants_of
+from ..administration.access.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.durations import age_of
 from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants

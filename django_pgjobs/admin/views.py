@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from ..administration import operations
 from ..administration.operations import breakers, limits, queues, schedules, workers
-from ..observability import disruptions, doctor
+from ..observability.database import doctor
+from ..observability.status import disruptions
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics

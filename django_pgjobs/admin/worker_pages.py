@@ -9,7 +9,7 @@ from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ..administration.actors import User
+from ..administration.access.actors import User
 from ..administration.operations import workers
 from ..conf import get_settings
 from ..models import ActiveJob, JobWorker

@@ -16,7 +16,7 @@ from django.db.models import Model
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..shards import ask_each, ask_for, shards_in_reach, split_by_shard
-from .actors import Actor
+from .access.actors import Actor
 
 Operation = TypeVar("Operation", bound=Callable[..., Any])
 

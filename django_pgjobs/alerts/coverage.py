@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from ..observability.causes import capped
-from ..observability.health import READ_AT_MOST, Symptoms
-from ..observability.lateness import GATES_EACH
-from ..observability.problems import COUNT_AT_MOST, Kind, Problem, key_of
+from ..observability.status.causes import capped
+from ..observability.status.health import READ_AT_MOST, Symptoms
+from ..observability.status.lateness import GATES_EACH
+from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
 
 #: This many problems of one kind get an alert each. The others share one.
 _ALERTS_AT_MOST: Final = 50

@@ -19,7 +19,7 @@ from hashlib import sha256
 from typing import Any, Final, Self
 from uuid import uuid4
 
-from ..observability.problems import Kind, Problem
+from ..observability.status.problems import Kind, Problem
 from .alert import Alert
 
 #: The times of the diagram, in intervals. The first one outlasts a restart during a deploy.

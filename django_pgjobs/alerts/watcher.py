@@ -28,10 +28,10 @@ import psycopg
 from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings, get_shards
-from ..observability.disruptions import find_write_problem
-from ..observability.health import read_symptoms
-from ..observability.problems import Kind, Problem
-from ..observability.schema import first_line
+from ..observability.database.schema import first_line
+from ..observability.status.disruptions import find_write_problem
+from ..observability.status.health import read_symptoms
+from ..observability.status.problems import Kind, Problem
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id

@@ -6,8 +6,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from .calls import CeleryJob, with_delay
     from .lane import send
+    from .moving.calls import CeleryJob, with_delay
     from .results import ResultBackend as ResultBackend
     from .transport import Transport as Transport
 
@@ -16,8 +16,8 @@ __all__ = ["CeleryJob", "send", "with_delay"]
 
 #: Imported on first use: some need Celery, and the ``celery`` command may not set up Django.
 _MODULES: Final = {
-    "CeleryJob": "calls",
-    "with_delay": "calls",
+    "CeleryJob": "moving.calls",
+    "with_delay": "moving.calls",
     "send": "lane",
     "ResultBackend": "results",
     "Transport": "transport",

@@ -112,7 +112,7 @@ def discover(registry: Registry) -> list[FailedImport] | None:
         logger.exception("Could not import the Celery app or its tasks, so some are unknown.")
         failures.append(FailedImport("the Celery app", may_declare=False))
     if (app := _find_app_quietly()) is not None:
-        from .lifecycle import install  # noqa: PLC0415
+        from .running.lifecycle import install  # noqa: PLC0415
 
         install(app, registry)
     return failures
@@ -122,7 +122,7 @@ def find_definition(registry: Registry, name: str) -> JobDefinition | None:
     """Register the job of a task that was declared after discovery, and return it."""
     if not apps.ready or (app := _find_app_quietly()) is None:
         return None
-    from .definitions import register  # noqa: PLC0415
+    from .running.definitions import register  # noqa: PLC0415
 
     register(app, registry, [name])
     return registry.peek(name)

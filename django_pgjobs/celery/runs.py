@@ -25,9 +25,9 @@ from ..definitions.attempts.persistence import retry_write
 from ..outcomes import Cancel, Expired, Snooze
 from ..sentry import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
+from .broker.sending import MAX_ATTEMPTS, Outgoing
 from .connections import kept_connection
 from .messages import stamps_of
-from .sending import MAX_ATTEMPTS, Outgoing
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 

@@ -21,13 +21,14 @@ from ..definitions.definition import queue_problems
 from ..exceptions import EnqueueError
 from ..outcomes import Snooze
 from ..store.outages import is_unavailable
-from . import control, internals, revoking
-from .bus_channel import BusChannel
+from . import internals
+from .broker import control, revoking
+from .broker.bus_channel import BusChannel
+from .broker.sending import Outgoing
+from .broker.waiting import guard_results
 from .connections import ONE_RETRY, call_blocking, call_retrying
 from .loading import add_scheme
 from .runs import hold_retry
-from .sending import Outgoing
-from .waiting import guard_results
 
 add_scheme()
 internals.add_consumer_step("django_pgjobs.celery_worker.bootstep:Leases")

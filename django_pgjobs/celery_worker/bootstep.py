@@ -10,9 +10,9 @@ from celery import bootsteps, signals
 
 from ..alerts.watcher import alert_threads
 from ..celery import internals
+from ..celery.broker.options import TransportOptions
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
-from ..celery.options import TransportOptions
 from ..celery.transport import BrokerUnavailable
 from ..conf import get_settings
 from ..management.preflight import wait_for_schemas

@@ -14,7 +14,7 @@ from celery.exceptions import Reject
 
 from ..celery import internals
 from ..celery.connections import keep_connections
-from ..celery.definitions import definition_of
+from ..celery.running.definitions import definition_of
 from ..celery.runs import TaskRun, hold_replacements
 from ..definitions.attempts.context import set_running_job
 from ..definitions.attempts.errors import MAX_TRACEBACK, storable

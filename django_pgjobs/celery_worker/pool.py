@@ -20,10 +20,10 @@ from celery.concurrency import prefork
 from celery.utils.functional import noop
 
 from ..celery import internals
+from ..celery.broker.sending import time_in
 from ..celery.connections import close_kept_connections, keep_connections
-from ..celery.delivery import open_message
+from ..celery.running.delivery import open_message
 from ..celery.runs import TaskRun, revocation
-from ..celery.sending import time_in
 from ..definitions.arguments.encryption import MARK
 from ..exceptions import UndecodablePayload
 from ..sentry import protect_process
@@ -33,8 +33,8 @@ from ..worker.attempts import Attempt
 from ..worker.capacity import MAX_IN_FLIGHT, MAX_PREFETCH_WAIT, Load
 from ..worker.pools.factory import PoolDependencies
 from ..worker.run.endings import classify, released
+from ..worker.run.phases import Steps
 from ..worker.run.snapshots import Snapshot
-from ..worker.run.steps import Steps
 from .execution import Assignment
 from .handover import Handover
 

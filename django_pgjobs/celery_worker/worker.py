@@ -9,11 +9,11 @@ from typing import Any
 
 import psycopg
 
-from ..administration.erased_tasks import SETTLE
+from ..administration.privacy.erased_tasks import SETTLE
 from ..celery import internals
-from ..celery.definitions import register
-from ..celery.revoking import CELERY_WORKER_SUFFIX
-from ..celery.settling import SETTLE_QUEUE
+from ..celery.broker.revoking import CELERY_WORKER_SUFFIX
+from ..celery.running.definitions import register
+from ..celery.running.settling import SETTLE_QUEUE
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES, THREADS

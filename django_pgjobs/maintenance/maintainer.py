@@ -58,26 +58,26 @@ from ..store.connections.sessions import RESPONSE_FACTOR, Session, SessionOption
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
 from ..store.outages import is_transient, is_unavailable
-from .breakers import BreakerKeeper
+from .bloat.epochs import EpochKeeper
+from .bloat.reindexer import STATEMENT_TIMEOUT, Reindexer
 from .bulk_actions import BulkActor
 from .celery_results import ResultPruner
-from .epochs import EpochKeeper
-from .gate_changes import GateWatcher
-from .gates import GateKeeper, GatePruner
+from .cron.overdue_schedules import ScheduleWatch
+from .cron.scheduler import Scheduler, SlotPruner
 from .inspector import Inspector
-from .overdue_schedules import ScheduleWatch
 from .partitions import HistoryPruner, Partitioner
-from .pauses import PauseKeeper
 from .presence import PresenceKeeper
 from .quotas import BacklogCounter, QuotaKeeper
 from .reaper import Reaper
-from .reindexer import STATEMENT_TIMEOUT, Reindexer
-from .scheduler import Scheduler, SlotPruner
 from .sequences import SequenceKeeper
 from .service import MaintenanceService, Report
 from .stager import Expirer, Stager
 from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
-from .steps import Resumer
+from .unblocking.breakers import BreakerKeeper
+from .unblocking.gate_changes import GateWatcher
+from .unblocking.gates import GateKeeper, GatePruner
+from .unblocking.pauses import PauseKeeper
+from .unblocking.steps import Resumer
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 

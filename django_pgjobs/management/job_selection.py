@@ -12,7 +12,8 @@ from uuid import uuid4
 
 from django.core.management.base import CommandError
 
-from ..administration.audit import record
+from ..administration.access.audit import record
+from ..administration.access.system_actors import SystemActor
 from ..administration.bulk import KINDS, Pace, ask
 from ..administration.bulk.requests import describe
 from ..administration.dependents import describe_dependents
@@ -21,11 +22,10 @@ from ..administration.operations import count_matching
 from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
 from ..administration.operations.selection import BATCH, find_batches
-from ..administration.system_actors import SystemActor
 from ..administration.throttle import throttled
 from ..conf import get_settings
 from ..models import ActiveJob
-from ..observability.schema import require_schema
+from ..observability.database.schema import require_schema
 from ..states import FINAL
 from ..store.execute import JobId
 from ..terminal import note_progress

@@ -15,7 +15,7 @@ from ..definitions.definition import queue_problems
 from ..definitions.registry import registry
 from ..models import ActiveJob, CompletedJob, CronSchedule, QueueConfig
 from ..models.job_names import JobPause
-from ..observability.schema import require_schema
+from ..observability.database.schema import require_schema
 from ..parsing import parse_list, short_repr
 from ..shards import on_shard, shards_in_reach
 from ..store.monitoring.queues import read_queues

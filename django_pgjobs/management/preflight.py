@@ -14,11 +14,11 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import DatabaseError, OperationalError, ProgrammingError, connections
 
-from ..administration.declared_schedules import compare
+from ..administration.cron.declared_schedules import compare
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
-from ..observability.connections import explain_shortage
-from ..observability.schema import (
+from ..observability.database.connections import explain_shortage
+from ..observability.database.schema import (
     command_error_for,
     explain_unusable,
     first_line,

@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 
 from ..administration.operations.reasons import check_reason
 from ..conf import get_settings
-from ..observability.schema import require_schema
+from ..observability.database.schema import require_schema
 from .arguments import add_job_option, add_reason_option
 from .names import explain_queue, find_unknown_queues, resolve_jobs
 from .options import Many

@@ -5,7 +5,7 @@ from __future__ import annotations
 import getpass
 import socket
 
-from ..administration.system_actors import SystemActor
+from ..administration.access.system_actors import SystemActor
 
 
 def shell_user() -> SystemActor:

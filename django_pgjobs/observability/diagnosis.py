@@ -20,10 +20,9 @@ from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.administer import find_expiring_jobs
 from ..store.execute import JobId
-from .disruptions import find_write_problem
 from .durations import local_time
-from .holds import Hold, explain_job_pause, find_hold, span
-from .obstacles import (
+from .jobs.holds import Hold, explain_job_pause, find_hold, span
+from .jobs.obstacles import (
     Snapshot,
     describe_workers,
     explain_free_slots,
@@ -37,9 +36,10 @@ from .obstacles import (
     find_unknown,
     take_snapshot,
 )
-from .problems import COUNT_AT_MOST, counted
-from .redrives import advise_redrive, find_failed_parent
-from .steps import explain_wait, find_failed_step, find_wait
+from .jobs.redrives import advise_redrive, find_failed_parent
+from .jobs.steps import explain_wait, find_failed_step, find_wait
+from .status.disruptions import find_write_problem
+from .status.problems import COUNT_AT_MOST, counted
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10

@@ -37,11 +37,11 @@ from ..store.monitoring.statistics import (
     Statistic,
     read_statistics,
 )
+from .database.server_checks import STALE_AFTER
 from .durations import age_of
-from .health import Health, read_health
-from .problems import COUNT_AT_MOST, Problem
 from .scaling import wanted_slots
-from .server_checks import STALE_AFTER
+from .status.health import Health, read_health
+from .status.problems import COUNT_AT_MOST, Problem
 from .tenants import read_tenants
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")

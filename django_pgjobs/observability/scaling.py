@@ -20,8 +20,8 @@ from ..states import Outcome
 from ..store.monitoring.minutes import QueueHistory, read_history
 from ..store.monitoring.queues import QueueState
 from ..store.monitoring.statistics import Statistic, read_statistics
-from .health import read_queue_states
-from .problems import COUNT_AT_MOST
+from .status.health import read_queue_states
+from .status.problems import COUNT_AT_MOST
 
 #: Jobs arrive unevenly, so ask for more slots than the average load needs.
 _HEADROOM: Final = 1.25

@@ -13,7 +13,7 @@ from django.db.models.functions import Cast
 from ..conf import get_settings
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
-from ..maintenance.scheduler import Scheduler
+from ..maintenance.cron.scheduler import Scheduler
 from ..models import CronSchedule
 from ..producer.jobs import JobRequest
 from ..shards import shards_in_reach

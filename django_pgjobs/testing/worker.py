@@ -22,11 +22,11 @@ from .. import signals
 from ..conf import PgJobsSettings
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
-from ..maintenance.breakers import BreakerKeeper
-from ..maintenance.pauses import PauseKeeper
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
-from ..maintenance.steps import Resumer
+from ..maintenance.unblocking.breakers import BreakerKeeper
+from ..maintenance.unblocking.pauses import PauseKeeper
+from ..maintenance.unblocking.steps import Resumer
 from ..models import ActiveJob
 from ..states import Outcome
 from ..store.breakers import list_holders

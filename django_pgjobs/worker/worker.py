@@ -37,8 +37,8 @@ from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .run.endings import released
+from .run.phases import Steps
 from .run.reporting import log_aside
-from .run.steps import Steps
 from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
 
 logger = logging.getLogger("django_pgjobs.worker")

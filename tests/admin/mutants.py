@@ -233,13 +233,13 @@ MUTANTS = {
         TENANTS + "cached_problems_are_those_of_the_same_tenants_and_language",
     ),
     "late jobs of other tenants": Mutant(
-        "observability/health.py",
+        "observability/status/health.py",
         "walked=COUNT_AT_MOST, tenants=tenants",
         "walked=COUNT_AT_MOST",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
     "dead jobs of other tenants": Mutant(
-        "observability/health.py",
+        "observability/status/health.py",
         "_read_dead_jobs(connection, tenants)",
         "_read_dead_jobs(connection)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",

@@ -9,7 +9,7 @@ from django.test import override_settings
 
 from django_pgjobs.administration.mutes import mute
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.status.health import read_health
 from tests import factories
 
 from .conftest import VIEW_ALL, messages_of, url

@@ -15,7 +15,7 @@ from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.definitions.gates.breaker_states import due_change
 from django_pgjobs.models import AuditEntry, Breaker, BulkAct
-from django_pgjobs.observability.holds import reason_of
+from django_pgjobs.observability.jobs.holds import reason_of
 from django_pgjobs.store.breakers import read_breakers
 from tests import factories
 from tests.app.jobs import noop

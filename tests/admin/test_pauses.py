@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.maintenance.pauses import PauseKeeper
+from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
 from django_pgjobs.models import AuditEntry, QueueConfig
 from tests import factories
 

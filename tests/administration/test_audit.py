@@ -30,7 +30,7 @@ from django_pgjobs.administration import (
     targets,
     workers,
 )
-from django_pgjobs.administration.audit import record
+from django_pgjobs.administration.access.audit import record
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import children, steps
 from django_pgjobs.models import AuditEntry

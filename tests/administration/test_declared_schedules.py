@@ -8,14 +8,14 @@ import pytest
 from django.core.management import call_command
 from django.db.migrations.recorder import MigrationRecorder
 
-from django_pgjobs.administration.declared_schedules import compare, synchronize
+from django_pgjobs.administration.cron.declared_schedules import compare, synchronize
 from django_pgjobs.apps import _after_migrate
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, declared
 from django_pgjobs.exceptions import InvalidSchedule
-from django_pgjobs.maintenance.scheduler import Scheduler
+from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import CronSchedule
 from tests import factories
 from tests.maintenance.test_scheduler import DEFAULTS

@@ -12,7 +12,7 @@ from django_pgjobs import Limit, enqueue_many, operations
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.maintenance.pauses import PauseKeeper
+from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.observability.diagnosis import diagnose_row

@@ -13,8 +13,8 @@ from django.db import transaction
 
 from django_pgjobs import Limit, enqueue_batch, get_job, operations
 from django_pgjobs.administration import bulk, moves, renaming
+from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.operations import redrives
-from django_pgjobs.administration.system_actors import SystemActor
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry

@@ -12,7 +12,7 @@ from django_pgjobs.administration.workers import drain_worker, resume_worker, ru
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, JobWorker
-from django_pgjobs.observability.health import read_symptoms
+from django_pgjobs.observability.status.health import read_symptoms
 from tests import factories
 
 pytestmark = pytest.mark.django_db

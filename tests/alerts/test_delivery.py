@@ -18,7 +18,7 @@ from django_pgjobs.alerts.couriers import Courier
 from django_pgjobs.alerts.ledger import Delivery
 from django_pgjobs.alerts.watcher import Watcher, watchers_of
 from django_pgjobs.conf import PgJobsSettings, get_settings
-from django_pgjobs.observability.health import read_symptoms
+from django_pgjobs.observability.status.health import read_symptoms
 from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership

@@ -11,7 +11,7 @@ from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
-from django_pgjobs.observability import health, lateness
+from django_pgjobs.observability.status import health, lateness
 from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from django_pgjobs.alerts.ledger import Ledger
-from django_pgjobs.observability.problems import Kind, Problem
+from django_pgjobs.observability.status.problems import Kind, Problem
 
 START = datetime(2027, 1, 4, tzinfo=UTC)
 INTERVAL = timedelta(seconds=10)

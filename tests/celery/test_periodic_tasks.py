@@ -19,7 +19,7 @@ from django_pgjobs import preview_schedule
 from django_pgjobs.definitions.arguments.payloads import decode_payload
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
-from django_pgjobs.maintenance.scheduler import Scheduler
+from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CronSchedule
 
 pytestmark = pytest.mark.django_db

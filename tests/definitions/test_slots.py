@@ -7,7 +7,7 @@ from threading import Event
 
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, firing_of
-from django_pgjobs.maintenance.due import Missed
+from django_pgjobs.maintenance.cron.due import Missed
 from django_pgjobs.store.schedules import fire_slots
 from django_pgjobs.worker.attempts import context_of
 from tests import factories

@@ -17,9 +17,9 @@ import django_pgjobs
 from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CronSchedule, QueueConfig
-from django_pgjobs.observability import server_checks
-from django_pgjobs.observability.health import read_health
-from django_pgjobs.observability.problems import Subject
+from django_pgjobs.observability.database import server_checks
+from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.observability.status.problems import Subject
 from django_pgjobs.states import JobStatus
 from django_pgjobs.testing import run_jobs
 from tests import factories

@@ -29,7 +29,7 @@ def schedule_for_ever(conninfo: str) -> None:
     """Fire the schedules that are due by the simulated clock, until killed."""
     from django_pgjobs.definitions.registry import Registry
     from django_pgjobs.definitions.schedules.slots import Defaults
-    from django_pgjobs.maintenance.scheduler import Scheduler
+    from django_pgjobs.maintenance.cron.scheduler import Scheduler
 
     scheduler = Scheduler(
         registry=Registry(), defaults=Defaults(queue="default", max_attempts=3), listen=False

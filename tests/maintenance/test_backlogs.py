@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.maintenance.epochs import EpochKeeper
-from django_pgjobs.maintenance.pending_epochs import MAX_KEPT
+from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
+from django_pgjobs.maintenance.bloat.pending_epochs import MAX_KEPT
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.maintenance.epochs import (
     move_epoch,

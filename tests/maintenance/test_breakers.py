@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.maintenance.breakers import BreakerKeeper
+from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, Breaker, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.breakers import (

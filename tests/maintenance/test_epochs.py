@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.maintenance.epochs import EpochKeeper
+from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.enqueue import reserve_ids
 from django_pgjobs.store.maintenance.epochs import list_writers, read_epochs

@@ -11,8 +11,8 @@ from django.db import transaction
 from django_pgjobs import Limit, enqueue_batch, enqueue_many, models
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import EnqueueError
-from django_pgjobs.maintenance import gate_changes
-from django_pgjobs.maintenance.gate_changes import GateWatcher
+from django_pgjobs.maintenance.unblocking import gate_changes
+from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.internal import GateChange
 from django_pgjobs.producer.dependents import unblock_dependents

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.gates.breakers import RetryBudget
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.maintenance.breakers import BreakerKeeper
+from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import signals
-from django_pgjobs.maintenance.overdue_schedules import ScheduleWatch
+from django_pgjobs.maintenance.cron.overdue_schedules import ScheduleWatch
 from django_pgjobs.models import CronSchedule
 from tests import factories
 

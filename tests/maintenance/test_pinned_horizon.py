@@ -10,7 +10,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from django_pgjobs.maintenance.epochs import EpochKeeper
+from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
 from django_pgjobs.sql import statement
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.connections.sessions import connect as connect_worker

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.maintenance import reindexer as module
-from django_pgjobs.maintenance.reindexer import Reindexer
+from django_pgjobs.maintenance.bloat import reindexer as module
+from django_pgjobs.maintenance.bloat.reindexer import Reindexer
 from django_pgjobs.store.connections.sessions import Session
 from tests.worker.claims import fill
 

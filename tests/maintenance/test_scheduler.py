@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.definitions.schedules.slots import Defaults
-from django_pgjobs.maintenance.scheduler import Scheduler, SlotPruner
+from django_pgjobs.maintenance.cron.scheduler import Scheduler, SlotPruner
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.monitoring.stuck import list_skipped_schedules
@@ -248,7 +248,7 @@ class TestCatchUp:
         assert schedule.next_run_at == MIDNIGHT + 13 * HOUR
 
     def test_very_many_ticks_are_fired_in_several_transactions(self, at, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.maintenance.scheduler.MAX_TICKS", 20)
+        monkeypatch.setattr("django_pgjobs.maintenance.cron.scheduler.MAX_TICKS", 20)
         for _ in range(5):
             hourly(catch_up="catch_up")
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.maintenance.epochs import EpochKeeper
+from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance.epochs import read_epochs, set_waiting_floor
 from tests import factories

@@ -9,7 +9,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import connection, transaction
 
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_schedules, check_stored_schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule

@@ -11,13 +11,18 @@ from psycopg.rows import dict_row
 from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.maintenance.gate_changes import GateWatcher
-from django_pgjobs.maintenance.gates import GateKeeper, GatePruner
-from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.testing.session import CallersSession
 from django_pgjobs.testing.worker import InlineWorker
 from tests.model.jobs import WEEK
+
+try:
+    from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
+    from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
+except ModuleNotFoundError:
+    # The model also plays against older releases.
+    from django_pgjobs.maintenance.gate_changes import GateWatcher
+    from django_pgjobs.maintenance.gates import GateKeeper, GatePruner
 
 _ALL = 10_000
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models.steps import JobMessage, JobStep
-from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.status.health import read_health
 from tests import factories
 
 LONG_AGO = timedelta(minutes=20)

@@ -11,8 +11,8 @@ from django.core.management import call_command
 
 from django_pgjobs import enqueue_batch
 from django_pgjobs.administration import operations
-from django_pgjobs.maintenance.breakers import BreakerKeeper
 from django_pgjobs.maintenance.stager import Expirer
+from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, Limit, QueueConfig, TenantConfig
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.states import Outcome

@@ -18,8 +18,8 @@ from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.observability.health import read_symptoms
-from django_pgjobs.observability.health_report import report_health
+from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.health_report import report_health
 from django_pgjobs.store.maintenance.upkeep import record_worker
 from django_pgjobs.store.monitoring.disruptions import read_server_mode
 from django_pgjobs.testing import run_jobs

@@ -19,7 +19,7 @@ from django.db import connections
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.management.role_script import role_script
-from django_pgjobs.observability import live_checks, server_checks, table_checks
+from django_pgjobs.observability.database import live_checks, server_checks, table_checks
 from django_pgjobs.store.maintenance.database_state import (
     Blocker,
     inspect_server,

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from django_pgjobs.observability.doctor import check_database
+from django_pgjobs.observability.database.doctor import check_database
 from django_pgjobs.store.maintenance.database_state import (
     Connections,
     DatabaseState,

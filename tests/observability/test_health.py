@@ -12,9 +12,9 @@ from django_pgjobs.administration.targets import set_target
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.maintenance.inspector import Inspector
-from django_pgjobs.observability import server_checks
-from django_pgjobs.observability.health import read_health
-from django_pgjobs.observability.problems import Subject
+from django_pgjobs.observability.database import server_checks
+from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.observability.status.problems import Subject
 from django_pgjobs.states import JobStatus
 from tests import factories
 

@@ -7,7 +7,7 @@ import json
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.observability.plans import judge_statements
+from django_pgjobs.observability.database.plans import judge_statements
 from django_pgjobs.store.monitoring.explain import routine_statements
 
 

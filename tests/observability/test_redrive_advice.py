@@ -10,8 +10,8 @@ from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.health import read_health
-from django_pgjobs.observability.problems import Kind
+from django_pgjobs.observability.status.health import read_health
+from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.states import Outcome
 from tests import factories
 from tests.app.jobs import noop

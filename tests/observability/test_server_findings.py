@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.migrations._sql import read_migrations
-from django_pgjobs.observability import server_checks
+from django_pgjobs.observability.database import server_checks
 from django_pgjobs.store.maintenance.database_state import ServerState, inspect_server
 from tests.fix_workers import PATIENCE, wait_until
 from tests.producer.test_full_notification_queue import fill

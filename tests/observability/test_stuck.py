@@ -15,11 +15,11 @@ from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerprint_of
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.observability import lateness
-from django_pgjobs.observability.causes import fold
-from django_pgjobs.observability.health import read_problems_of_tenants
-from django_pgjobs.observability.problems import Problem
 from django_pgjobs.observability.samples import read_samples_from
+from django_pgjobs.observability.status import lateness
+from django_pgjobs.observability.status.causes import fold
+from django_pgjobs.observability.status.health import read_problems_of_tenants
+from django_pgjobs.observability.status.problems import Problem
 from tests import factories
 from tests.app.jobs import noop
 

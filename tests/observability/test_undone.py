@@ -10,9 +10,9 @@ from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.models.cursors import JobCursor
-from django_pgjobs.observability import losses
 from django_pgjobs.observability.diagnosis import diagnose
-from django_pgjobs.observability.health import read_problems_of_tenants
+from django_pgjobs.observability.status import losses
+from django_pgjobs.observability.status.health import read_problems_of_tenants
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from django_pgjobs.suggestions import find_misspelled
 from django_pgjobs.testing import run_jobs

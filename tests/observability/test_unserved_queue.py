@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from django_pgjobs.conf import get_settings
-from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.status.health import read_health
 from tests import factories
 
 from .test_health import add_leader, add_worker

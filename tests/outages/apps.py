@@ -28,7 +28,11 @@ class OutagesConfig(AppConfig):
         outages.pause_after.__kwdefaults__["first"] = 0.02
         idleness._LISTEN_TIMEOUT = 0.1
         maintainer.Maintainer._turn = skipping_intervals(maintainer.Maintainer._turn)
-        for name in ("celery.lifecycle", "celery.results", "management.commands.pgjobs_maintain"):
+        for name in (
+            "celery.running.lifecycle",
+            "celery.results",
+            "management.commands.pgjobs_maintain",
+        ):
             import_module(f"django_pgjobs.{name}")
         MigrationLoader(None)
 

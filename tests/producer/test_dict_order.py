@@ -8,9 +8,9 @@ import pytest
 
 from django_pgjobs import enqueue_many, schedule
 from django_pgjobs.administration.cloning import clone
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.operations import cancel, redrive
-from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.administration.schedules import run_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry

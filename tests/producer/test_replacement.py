@@ -11,7 +11,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import Limit, enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.maintenance.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, enqueued, make_job, run_jobs
 from tests.app.jobs import noop

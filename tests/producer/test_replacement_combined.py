@@ -13,7 +13,7 @@ from django_pgjobs import Limit, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted, TooManyJobs
-from django_pgjobs.maintenance.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob, Quota
 from django_pgjobs.producer import replacement
 from django_pgjobs.states import Outcome

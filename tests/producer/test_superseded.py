@@ -10,7 +10,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many, operations
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.maintenance.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer import replacement
 from django_pgjobs.states import Outcome

@@ -13,7 +13,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration.operations import cancel
-from django_pgjobs.maintenance.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests.fix_database import TIMEOUT, wait_until_blocked

@@ -19,7 +19,7 @@ from django.db.models import F
 from django_pgjobs import Limit, enqueue_batch, models
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.maintenance.gates import GateKeeper
+from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.store.claim import ClaimedJob, stage_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fix_database import empty_rows

@@ -16,7 +16,7 @@ from django.urls import reverse
 
 from django_pgjobs import Breaker, ChunkedJob, enqueue_many
 from django_pgjobs.administration.operations import cancel, redrive
-from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.administration.schedules import put_schedule, run_schedule
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler

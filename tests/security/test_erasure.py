@@ -14,13 +14,13 @@ from django.db import connections
 
 from django_pgjobs import Breaker, Limit, enqueue_batch, get_job
 from django_pgjobs.admin.jobs.actions import redrive_result
-from django_pgjobs.administration.audit import record
+from django_pgjobs.administration.access.audit import record
+from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.bulk import ask
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
-from django_pgjobs.administration.system_actors import SystemActor
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.management.shell_user import shell_user

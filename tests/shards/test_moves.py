@@ -14,7 +14,7 @@ from django.core.management import CommandError, call_command
 from django.db import Error, IntegrityError, connections
 
 from django_pgjobs import enqueue_batch, get_job, schedule
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.operations import open_breaker, pause, redrive
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.administration.tenant_moves import TenantMove

@@ -10,13 +10,13 @@ from django.core.management import call_command
 from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.observability.schema import explain_unusable
+from django_pgjobs.observability.database.schema import explain_unusable
 from django_pgjobs.shards import ask_each, shard_for, shard_of
 from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, enqueued, run_jobs
 from tests.fix_database import database

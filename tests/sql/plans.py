@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import psycopg
 
-from django_pgjobs.observability.plans import nodes, sources
+from django_pgjobs.observability.database.plans import nodes, sources
 from django_pgjobs.sql import statement
 from django_pgjobs.store.maintenance.partitions import create_partition
 

@@ -13,7 +13,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from django_pgjobs.observability.plans import judge_statements, nodes
+from django_pgjobs.observability.database.plans import judge_statements, nodes
 from django_pgjobs.sql import statement
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.monitoring.explain import routine_statements

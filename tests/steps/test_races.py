@@ -10,7 +10,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import Message, operations
 from django_pgjobs.exceptions import LeaseLost
-from django_pgjobs.maintenance.steps import Resumer
+from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.outcomes import Cancel, Suspended

@@ -14,7 +14,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import JobContext, Retry, Snooze, enqueue_batch, get_job, operations
-from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.definitions.steps import journal
 from django_pgjobs.definitions.steps.failures import describe, rebuild

@@ -9,7 +9,7 @@ from django.contrib.auth.models import User
 from django.db import connection as django_connection
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
-from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.steps.values import Owner
 from django_pgjobs.exceptions import (
@@ -19,7 +19,7 @@ from django_pgjobs.exceptions import (
     UndecodablePayload,
 )
 from django_pgjobs.maintenance.partitions import Partitioner
-from django_pgjobs.maintenance.steps import Resumer
+from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.operations import Person

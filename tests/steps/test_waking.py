@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import enqueue_batch, operations
-from django_pgjobs.maintenance.gate_changes import GateWatcher
-from django_pgjobs.maintenance.steps import Resumer
+from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
+from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
 from tests.steps.test_races import status, suspend

@@ -8,7 +8,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.observability.plans import nodes
+from django_pgjobs.observability.database.plans import nodes
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.lists import list_runs

@@ -9,7 +9,7 @@ from django_pgjobs.administration.operations import open_breaker
 from django_pgjobs.administration.probes import probe_breaker
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import InvalidHandler
-from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.status.health import read_health
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.finish import tally
 

@@ -15,7 +15,7 @@ from django.db.models.functions import Now
 from django.utils import timezone
 
 from django_pgjobs import Breaker, JobContext, Limit, enqueue_many
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import ActiveJob

@@ -8,7 +8,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import CronSchedule

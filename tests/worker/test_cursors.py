@@ -12,8 +12,8 @@ from django.db import transaction
 
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import InvalidPayload, LeaseLost
-from django_pgjobs.maintenance.gates import GatePruner
 from django_pgjobs.maintenance.partitions import Partitioner
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.cursors import save_cursor, take_cursor

@@ -12,8 +12,8 @@ from django_pgjobs import Batch, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.attempts.parents import parents_of
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
-from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.maintenance.partitions import Partitioner
+from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
 from django_pgjobs.producer.after_commit import unblock_after_commit
 from django_pgjobs.states import Outcome

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import Breaker, Limit, enqueue, job, operations, schedule
-from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs import Limit
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.maintenance.gates import GateKeeper
+from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.models import Limit as LimitRow
 from django_pgjobs.store.claim import stage_jobs
@@ -456,7 +456,7 @@ class TestSweep:
         assert len(worker.begin()) == 1
 
     def test_it_covers_all_gates(self, connection, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.maintenance.gates.GATES_AT_MOST", 2)
+        monkeypatch.setattr("django_pgjobs.maintenance.unblocking.gates.GATES_AT_MOST", 2)
         for number in range(5):
             factories.ActiveJobFactory(status="blocked", held_by=f"limit x/{number}", held_cost=1)
         keeper = GateKeeper()

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs import Limit, enqueue_many, models
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.maintenance.gates import GateKeeper, GatePruner
+from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
 from django_pgjobs.models.internal import Reservation
 from django_pgjobs.testing import advance
 from tests.worker.turns import Turns

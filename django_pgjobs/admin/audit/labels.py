@@ -9,7 +9,7 @@ from typing import Any, Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import shown
+from ...administration.access.actors import shown
 from ...models import AuditEntry
 from ...states import JobStatus
 

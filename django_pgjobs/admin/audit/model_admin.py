@@ -10,7 +10,7 @@ from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
 from django.urls import URLPattern
 
-from ...administration.tenants import tenants_of
+from ...administration.access.tenants import tenants_of
 from ...models import AuditEntry
 from ..common.base import ReadOnlyAdmin
 from ..lazy import views

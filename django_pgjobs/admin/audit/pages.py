@@ -18,8 +18,8 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import bulk
-from ...administration.actors import may
-from ...administration.tenants import tenants_of
+from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct

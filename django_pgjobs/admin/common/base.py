@@ -21,9 +21,9 @@ from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import is_in_tenant_scope
-from ...administration.audit import audit_origin, record
-from ...administration.tenants import is_own, tenants_of, within
+from ...administration.access.actors import is_in_tenant_scope
+from ...administration.access.audit import audit_origin, record
+from ...administration.access.tenants import is_own, tenants_of, within
 from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant

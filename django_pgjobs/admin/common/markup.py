@@ -12,8 +12,8 @@ from django.utils.safestring import SafeString, mark_safe
 from django.utils.text import Truncator
 
 from ...observability.durations import duration
-from ...observability.problems import counted
-from ...observability.tracebacks import own_frames
+from ...observability.jobs.tracebacks import own_frames
+from ...observability.status.problems import counted
 from .columns import local_time
 
 #: Shown for an unknown value.

@@ -18,7 +18,7 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.http import urlencode
 from django.utils.translation import gettext as _
 
-from ...administration.tenants import tenants_of
+from ...administration.access.tenants import tenants_of
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...shards import ask_each, shard_of, shard_of_tenant

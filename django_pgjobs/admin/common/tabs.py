@@ -10,7 +10,7 @@ from django.http import HttpRequest
 from django.urls import NoReverseMatch
 from django.utils.translation import gettext_lazy as _
 
-from ...administration.actors import may
+from ...administration.access.actors import may
 from .links import admin_url, url_of_overview
 from .shards import shard_of_page, with_shard
 

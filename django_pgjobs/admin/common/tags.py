@@ -7,9 +7,9 @@ from typing import Any, Final
 import django
 from django import template
 
-from ...administration.actors import shown
+from ...administration.access.actors import shown
 from ...observability.durations import duration
-from ...observability.holds import reason_of
+from ...observability.jobs.holds import reason_of
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup

@@ -16,7 +16,7 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from ...administration.actors import User, may
+from ...administration.access.actors import User, may
 from ...exceptions import OperationError, PermissionRequired
 from ...shards import on_shard
 from ..common.base import LinkedAdmin, reason_field

@@ -18,7 +18,7 @@ from ...administration.operations.forecasts import CANCELLED_AGAIN
 from ...conf import get_settings
 from ...models import CompletedJob, JobAttempt
 from ...observability.durations import duration
-from ...observability.obstacles import attempts_of
+from ...observability.jobs.obstacles import attempts_of
 from ...states import JobStatus
 from ..overview.hosts import claiming_workers
 

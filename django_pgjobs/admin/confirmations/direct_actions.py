@@ -15,7 +15,7 @@ from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponseRedirect
 from django.utils.translation import gettext as _
 
-from ...administration.actors import User, may
+from ...administration.access.actors import User, may
 from ...shards import on_shard
 from ..common.base import GuardedAdmin, is_key
 

@@ -10,7 +10,7 @@ from django.db import connections
 from django.db.models import Exists, OuterRef
 from django.http import Http404, HttpRequest, HttpResponse
 
-from ...administration.actors import may
+from ...administration.access.actors import may
 from ...administration.operations import CANCEL_JOB, REDRIVE_JOB
 from ...conf import get_settings
 from ...models import ActiveJob, JobBatch

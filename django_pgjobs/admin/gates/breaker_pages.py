@@ -10,9 +10,9 @@ from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
 from ...administration import operations
-from ...administration.actors import User, may
+from ...administration.access.actors import User, may
 from ...models import Breaker
-from ...observability.health import DEAD_WITHIN
+from ...observability.status.health import DEAD_WITHIN
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..errors import ErrorRow, read_errors

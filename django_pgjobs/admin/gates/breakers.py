@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import may
+from ...administration.access.actors import may
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
 from ...shards import on_shard

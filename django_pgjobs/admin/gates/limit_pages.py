@@ -12,7 +12,7 @@ from django.db.models import Q, QuerySet
 from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
-from ...administration.actors import may
+from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_settings
 from ...gate_names import GROUP, LIMIT

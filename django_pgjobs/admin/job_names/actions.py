@@ -12,10 +12,10 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import operations
-from ...administration.actors import User
+from ...administration.access.actors import User
+from ...administration.access.tenants import tenants_of
 from ...administration.enqueue_notes import describe_input, warn_of_options, warn_of_start
 from ...administration.operations.enqueueing import ENQUEUE_JOB, enqueue_job
-from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry

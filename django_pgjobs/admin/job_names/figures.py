@@ -18,7 +18,7 @@ from django.db.models.functions import Cast
 from ...conf import get_settings
 from ...models.job_names import JobPeriod
 from ...models.waits import is_waiting
-from ...observability.problems import COUNT_AT_MOST
+from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.transactions import read_now
 from ..jobs.lists import Suspension

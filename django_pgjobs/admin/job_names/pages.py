@@ -14,8 +14,8 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
-from ...administration.actors import may
-from ...administration.tenants import tenants_of
+from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry

@@ -13,7 +13,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import operations
-from ...administration.actors import User, may
+from ...administration.access.actors import User, may
 from ...administration.dependents import describe_dependents
 from ...administration.filters import ChosenJobs
 from ...administration.operations.children import cancel_with_children
@@ -26,8 +26,8 @@ from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
-from ...observability.redrives import explain_refusal
-from ...observability.steps import steps_of
+from ...observability.jobs.redrives import explain_refusal
+from ...observability.jobs.steps import steps_of
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads, reason_field

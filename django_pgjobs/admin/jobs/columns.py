@@ -25,7 +25,7 @@ from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import duration
-from ...observability.steps import describe_wait
+from ...observability.jobs.steps import describe_wait
 from ...states import JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual

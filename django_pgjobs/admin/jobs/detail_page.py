@@ -13,8 +13,8 @@ from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
-from ...administration.actors import may
-from ...administration.tenants import tenants_of
+from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
 from ...celery.display import as_text, readable_arguments
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_settings
@@ -27,9 +27,9 @@ from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...observability.diagnosis import diagnose_row
-from ...observability.obstacles import attempts_of
-from ...observability.steps import find_wait
-from ...observability.tracebacks import Frame, count_frames, own_frames
+from ...observability.jobs.obstacles import attempts_of
+from ...observability.jobs.steps import find_wait
+from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only

@@ -16,8 +16,8 @@ from django.utils.translation import gettext as _
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
 from ...models.steps import JobStep
-from ...observability.obstacles import attempts_of
-from ...observability.steps import find_waits
+from ...observability.jobs.obstacles import attempts_of
+from ...observability.jobs.steps import find_waits
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime, list_caps
 from ..common.usual_times import find_usual_times

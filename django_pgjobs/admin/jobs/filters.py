@@ -14,8 +14,8 @@ from django.db import models
 from django.utils import timezone
 from django.utils.translation import gettext_lazy as _
 
-from ...administration.actors import User
-from ...administration.tenants import tenants_of
+from ...administration.access.actors import User
+from ...administration.access.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig

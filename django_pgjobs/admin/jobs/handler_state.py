@@ -10,7 +10,7 @@ from django.utils import timezone
 
 from ...definitions.attempts.inspections import Inspection, inspection_of
 from ...models import ActiveJob
-from ...observability.tracebacks import Frame, count_frames, own_frames
+from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 
 #: How long a worker keeps the stack and log up to date after the button was pressed.
 INSPECT_FOR: Final = timedelta(minutes=5)

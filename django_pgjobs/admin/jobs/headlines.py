@@ -17,7 +17,7 @@ from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.steps import JobStep
 from ...observability.durations import duration
-from ...observability.steps import describe_deadline, describe_wait
+from ...observability.jobs.steps import describe_deadline, describe_wait
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ..common.columns import local_time

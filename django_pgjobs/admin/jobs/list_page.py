@@ -16,9 +16,9 @@ from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
-from ...administration.tenants import tenants_of
+from ...administration.access.tenants import tenants_of
 from ...models.steps import JobStep
-from ...observability.steps import find_waits
+from ...observability.jobs.steps import find_waits
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs

@@ -11,11 +11,11 @@ from django.utils.http import urlencode
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 
-from ...administration.tenants import tenants_of
+from ...administration.access.tenants import tenants_of
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
-from ...observability.steps import find_wait
+from ...observability.jobs.steps import find_wait
 from ...states import JobStatus
 from ...suggestions import nearest
 from ..common.shards import with_shard

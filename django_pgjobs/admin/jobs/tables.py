@@ -15,7 +15,7 @@ from django.contrib.admin import AdminSite
 from django.db import connections, models
 from django.http import HttpRequest
 
-from ...administration.tenants import tenants_of, within
+from ...administration.access.tenants import tenants_of, within
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among

@@ -11,7 +11,7 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import may
+from ...administration.access.actors import may
 from ...administration.operations import (
     CANCEL_JOB,
     MANAGE_BREAKER,
@@ -24,9 +24,9 @@ from ...administration.operations.steps import MESSAGE_JOB
 from ...administration.operations.workers import MANAGE_WORKER
 from ...gate_names import BREAKER, split_gate
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
-from ...observability.causes import MORE
-from ...observability.health import DEAD_WITHIN
-from ...observability.problems import Problem, Subject
+from ...observability.status.causes import MORE
+from ...observability.status.health import DEAD_WITHIN
+from ...observability.status.problems import Problem, Subject
 from ...states import EXPIRED, JobStatus
 from ..common.links import admin_url
 

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from ...administration.actors import Actor
-from ...administration.tenants import tenants_of, within
+from ...administration.access.actors import Actor
+from ...administration.access.tenants import tenants_of, within
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...store.maintenance.partitions import CLOCK_SKEW
 from ..common.markup import short_class

@@ -13,15 +13,20 @@ from django.utils.formats import number_format
 from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
 
-from ...administration.actors import may
+from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
 from ...administration.operations import PAUSE_QUEUE
-from ...administration.tenants import tenants_of
 from ...conf import get_settings
-from ...observability.causes import rank
-from ...observability.disruptions import find_write_problem
-from ...observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tenants, read_symptoms
-from ...observability.problems import Kind, Problem
-from ...observability.site_problems import problems_of_locks
+from ...observability.status.causes import rank
+from ...observability.status.disruptions import find_write_problem
+from ...observability.status.health import (
+    DEAD_WITHIN,
+    Symptoms,
+    read_problems_of_tenants,
+    read_symptoms,
+)
+from ...observability.status.problems import Kind, Problem
+from ...observability.status.site_problems import problems_of_locks
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ..common.base import may_see_payloads
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard

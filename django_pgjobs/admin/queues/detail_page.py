@@ -16,12 +16,12 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import may, shown
+from ...administration.access.actors import may, shown
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
-from ...observability.health import read_queue_states
+from ...observability.status.health import read_queue_states
 from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ..common.charts import Sparkline, sparkline

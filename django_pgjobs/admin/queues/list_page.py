@@ -7,7 +7,7 @@ from typing import Any
 from django.http import HttpRequest
 
 from ...administration import operations
-from ...administration.actors import may
+from ...administration.access.actors import may
 from ...models import QueueConfig
 from ...store.monitoring.queues import TARGET
 from ..common.lists import ListPage

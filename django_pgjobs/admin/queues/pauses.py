@@ -16,12 +16,12 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import operations
-from ...administration.actors import User
+from ...administration.access.actors import User
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...observability.durations import local_time
-from ...observability.problems import COUNT_AT_MOST, counted
+from ...observability.status.problems import COUNT_AT_MOST, counted
 from ...shards import on_shard
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState, read_queues

@@ -13,7 +13,7 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
 from ...conf import get_settings
-from ...observability.problems import COUNT_AT_MOST
+from ...observability.status.problems import COUNT_AT_MOST
 from ...store.monitoring.minutes import QueueHistory, read_history
 from ...store.monitoring.queues import QueueState, count_unfinished, read_queues
 from ..common.charts import Sparkline, sparkline

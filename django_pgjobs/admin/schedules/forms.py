@@ -12,7 +12,11 @@ from django.forms.fields import InvalidJSONInput
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.schedule_columns import encrypted_columns, readable_payload, route_schedule
+from ...administration.cron.schedule_columns import (
+    encrypted_columns,
+    readable_payload,
+    route_schedule,
+)
 from ...conf import get_settings
 from ...definitions.arguments.encryption import (
     encrypt_arguments,

@@ -16,7 +16,7 @@ from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
-from ...administration.schedule_warnings import warnings_of
+from ...administration.cron.schedule_warnings import warnings_of
 from ...conf import get_settings
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule

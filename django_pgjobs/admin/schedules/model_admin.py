@@ -16,8 +16,8 @@ from django.utils.html import format_html, format_html_join
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
-from ...administration.actors import User, may
-from ...administration.schedule_warnings import warnings_of
+from ...administration.access.actors import User, may
+from ...administration.cron.schedule_warnings import warnings_of
 from ...conf import get_settings
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired

@@ -6,7 +6,7 @@ from typing import Final
 
 from django.utils.translation import gettext as _
 
-from ...administration.actors import User
+from ...administration.access.actors import User
 from ...administration.operations import schedules
 from ...models import CronSchedule
 from ..confirmations.base import Prompt, RowConfirmation

@@ -10,7 +10,7 @@ from django.http import HttpRequest, HttpResponse, QueryDict
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.actors import User
+from ...administration.access.actors import User
 from ...administration.operations import REDRIVE_JOB
 from ...administration.operations.steps import MESSAGE_JOB, redrive_from_step, send_message
 from ...definitions.arguments.typed_text import read_argument

@@ -20,7 +20,7 @@ from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
 from ...models.steps import JobStep
 from ...models.waits import steps_with_status
-from ...observability.steps import topics_of, unread_messages
+from ...observability.jobs.steps import topics_of, unread_messages
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.markup import short_class, shorten

@@ -13,7 +13,8 @@ from ...shards import ask_each
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.transactions import read_in_time
-from ..actors import Actor
+from ..access.actors import Actor
+from ..access.tenants import tenants_of
 from ..filters import (
     ChosenJobs,
     JobFilter,
@@ -24,7 +25,6 @@ from ..filters import (
 )
 from ..operations.forecasts import RUNNING
 from ..operations.selection import BATCH, batched, connection
-from ..tenants import tenants_of
 from .kinds import KINDS
 
 #: Counting stops at this many jobs, or after this many seconds.

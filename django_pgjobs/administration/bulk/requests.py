@@ -15,13 +15,13 @@ from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard, shards_in_reach
 from ...store.administer import list_bulk_actions, read_last_id
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
+from ..access.tenants import tenants_of
 from ..all_shards import on_all_shards, shard_of_row
-from ..audit import record
 from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..operations.reasons import check_reason
 from ..operations.selection import connection
-from ..tenants import tenants_of
 from .kinds import KINDS
 from .pace import ALL_AT_ONCE, Pace, check_pace
 

@@ -10,9 +10,9 @@ from django.db.models.functions import Now
 
 from ...models import BulkAct
 from ...store.administer import Ends, FoundJobs, count_redrive_outcomes
+from ..access.system_actors import SystemActor
 from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
 from ..operations.selection import BATCH, connection
-from ..system_actors import SystemActor
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
 from .requests import from_json

@@ -10,9 +10,9 @@ from django.db import transaction
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...store.breakers import BreakerChange, change_breaker, declare_breakers
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
 from ..all_shards import on_shards_that_know
-from ..audit import record
 from .reasons import as_reason, attribution
 from .selection import connection
 

@@ -16,9 +16,9 @@ from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from ..filters import UnfinishedFilter
 from .reasons import as_reason, attribution
 from .results import IterableResult, Result

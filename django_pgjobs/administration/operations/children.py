@@ -8,7 +8,7 @@ from itertools import chain
 from ...models import ActiveJob
 from ...shards import ask_each, on_shard
 from ...store.execute import JobId
-from ..actors import Actor
+from ..access.actors import Actor
 from .cancellations import Cancellation, cancel
 from .selection import within_reach
 

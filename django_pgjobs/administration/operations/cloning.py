@@ -23,10 +23,10 @@ from ...models.jobs import ActiveJob, CompletedJob, find_job
 from ...producer.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue_copy
 from ...shards import ask_for, on_shard, shard_for
-from ..actors import Actor, require
-from ..audit import record
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import is_own
 from ..job_names import refuse_celery_task
-from ..tenants import is_own
 from .reasons import check_reason
 
 CLONE_JOB: Final = "django_pgjobs.clone_job"

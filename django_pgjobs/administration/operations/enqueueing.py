@@ -13,10 +13,10 @@ from ...producer.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue
 from ...producer.options import EnqueueOptions
 from ...shards import on_shard, shard_for
-from ..actors import Actor, require
-from ..audit import record
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import is_own
 from ..job_names import JobOrName, load_job
-from ..tenants import is_own
 from .reasons import check_reason
 
 ENQUEUE_JOB: Final = "django_pgjobs.enqueue_job"

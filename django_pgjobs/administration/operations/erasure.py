@@ -26,13 +26,13 @@ from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...store.administer import erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
 from ...terminal import note_progress
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import tenants_of
+from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
-from ..audit import record
-from ..erased_tasks import REASON, find_erasable_hooks, keeping_outlines
-from ..erasure_search import Search
-from ..tenants import tenants_of
-from ..visibility import require_all_rows
+from ..privacy.erased_tasks import REASON, find_erasable_hooks, keeping_outlines
+from ..privacy.erasure_search import Search
 from .cancellations import cancel
 from .reasons import check_reason
 from .selection import BATCH, batched

@@ -23,10 +23,10 @@ from ...store.execute import JobId
 from ...store.finish import Ending, end_attempts
 from ...store.hung_jobs import end_sessions
 from ...store.monitoring.jobs import find_locker
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import tenants_of, within
 from ..all_shards import shard_of_row
-from ..audit import record
-from ..tenants import tenants_of, within
 from .cancellations import CANCEL_JOB, send_cancelled
 from .reasons import as_reason, attribution
 from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked

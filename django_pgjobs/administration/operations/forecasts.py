@@ -28,7 +28,7 @@ from ...store.gates.dependencies import (
     find_dependents,
     find_unmet,
 )
-from ..erased_tasks import outline_of
+from ..privacy.erased_tasks import outline_of
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS

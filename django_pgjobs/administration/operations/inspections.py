@@ -11,7 +11,7 @@ from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...shards import on_shard
 from ...store.hung_jobs import request_inspection
-from ..actors import Actor, require
+from ..access.actors import Actor, require
 from ..all_shards import shard_of_row
 from .force_stops import find_running
 from .selection import connection, wanted_ids

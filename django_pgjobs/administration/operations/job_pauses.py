@@ -15,9 +15,9 @@ from django.db import transaction
 from ...models.job_names import JobPause
 from ...producer.waking import wake_queues
 from ...store.pauses import read_job_pauses, release_resumed_jobs
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
 from ..all_shards import on_all_shards
-from ..audit import record
 from ..job_names import JobOrName, names_of_job
 from .queues import PAUSE_QUEUE, check_until
 from .reasons import check_reason

@@ -14,9 +14,9 @@ from ...models import Limit
 from ...parsing import plain
 from ...store.gates.admission import declare_limits
 from ...suggestions import suggest
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_that_know
-from ..audit import record
 from .reasons import check_reason
 
 CHANGE_LIMIT: Final = "django_pgjobs.change_limit"

@@ -24,12 +24,12 @@ from ...shards import shard_for
 from ...states import JobStatus
 from ...store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs
 from ...store.execute import JobId
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from ..filters import UnfinishedFilter
 from ..job_names import JobOrName, load_job
-from ..reencryption import encrypt_steps
+from ..privacy.reencryption import encrypt_steps
 from ..renaming import DUPLICATE, plan_renames
 from .reasons import check_reason
 from .redrives import KeyLocked, keys_unlocked

@@ -9,9 +9,9 @@ from django.db import connections, transaction
 from ...conf import get_settings
 from ...definitions.attempts.errors import family_of
 from ...store.monitoring.mutes import mute_error, unmute_error
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
 from ..all_shards import on_all_shards
-from ..audit import record
 from .reasons import check_reason
 
 MUTE_ERROR: Final = "django_pgjobs.mute_error"

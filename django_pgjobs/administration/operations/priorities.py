@@ -12,9 +12,9 @@ from ...exceptions import OperationError
 from ...parsing import plain
 from ...store.administer import AffectedJob, prioritize_jobs
 from ...store.execute import JobId
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
 from .selection import connection, retry_locked, wanted_ids, within_reach

@@ -11,9 +11,9 @@ from django.db import transaction
 from ...producer.unblocking import cancel_superseded
 from ...store.administer import AffectedJob, purge_jobs
 from ...store.execute import JobId
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from ..filters import JobFilter
 from .reasons import check_reason
 from .results import Result

@@ -14,9 +14,9 @@ from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...parsing import Duration, ParseError, parse_duration
 from ...producer.waking import wake_queues
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
 from ..all_shards import on_all_shards
-from ..audit import record
 from .reasons import check_reason
 from .selection import connection
 

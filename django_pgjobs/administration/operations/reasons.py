@@ -7,7 +7,7 @@ from typing import Final
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
 from ...parsing import plain_label, short_repr
-from ..actors import Actor, name_of
+from ..access.actors import Actor, name_of
 
 _REASON_BYTES: Final = 10_000
 

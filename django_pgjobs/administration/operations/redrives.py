@@ -26,9 +26,9 @@ from ...store.gates.dependencies import (
     hold_jobs,
     lock_fallbacks,
 )
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from ..filters import UnsuccessfulFilter
 from ..throttle import throttled
 from .reasons import check_reason

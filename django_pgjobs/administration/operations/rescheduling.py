@@ -18,9 +18,9 @@ from ...producer.options import EnqueueOptions, aware
 from ...producer.waking import wake_queues
 from ...store.administer import RescheduledJob, reschedule_jobs
 from ...store.execute import JobId
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..audit import record
 from .reasons import check_reason
 from .results import Result
 from .selection import retry_locked, wanted_ids, within_reach

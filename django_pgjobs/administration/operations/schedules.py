@@ -24,16 +24,16 @@ from ...shards import on_shard
 from ...store.connections.hidden_values import bound_on_server
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
-from ..actors import Actor, name_of, require
+from ..access.actors import Actor, name_of, require
+from ..access.audit import record
+from ..access.tenants import is_own, tenants_of, within
 from ..all_shards import shard_of_row
-from ..audit import record
-from ..schedule_columns import (
+from ..cron.schedule_columns import (
     changed_columns,
     encrypted_columns,
     route_schedule,
     shard_of_schedule,
 )
-from ..tenants import is_own, tenants_of, within
 from .reasons import as_reason
 from .redrives import KeyLocked, keys_unlocked
 

@@ -20,10 +20,10 @@ from ...store.administer import (
     find_chosen_jobs,
 )
 from ...store.execute import JobId
-from ..actors import Actor
+from ..access.actors import Actor
+from ..access.tenants import tenants_of
 from ..all_shards import is_id, on_all_shards
 from ..filters import JobFilter, search
-from ..tenants import tenants_of
 
 Id = TypeVar("Id", bound=int)
 Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, FoundForMove)

@@ -13,9 +13,9 @@ from ...shards import ask_for, on_shard_of
 from ...store.administer import find_chosen_jobs
 from ...store.execute import JobId
 from ...store.steps import find_recipient, rewind_steps
-from ..actors import Actor, require
-from ..audit import record
-from ..tenants import tenants_of
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import tenants_of
 from .reasons import check_reason
 from .redrives import REDRIVE_JOB, Redrive, redrive
 from .selection import connection, wanted_ids

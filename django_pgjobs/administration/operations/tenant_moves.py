@@ -33,11 +33,11 @@ from ...store.maintenance.sequences import advance_sequence
 from ...store.pauses import read_job_pauses
 from ...store.shards import moves
 from ...store.shards.ids import find_known_ids
-from ..actors import Actor, require
-from ..audit import record
-from ..schedule_columns import shard_of_schedule
-from ..tenants import is_own
-from ..visibility import require_all_rows
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..access.tenants import is_own
+from ..access.visibility import require_all_rows
+from ..cron.schedule_columns import shard_of_schedule
 from .reasons import check_reason
 from .selection import BATCH, batched
 

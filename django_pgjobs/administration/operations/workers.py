@@ -11,9 +11,9 @@ from ...exceptions import OperationError
 from ...models import JobWorker
 from ...store.administer import expire_leases
 from ...store.execute import JobId
-from ..actors import Actor, require
+from ..access.actors import Actor, require
+from ..access.audit import record
 from ..all_shards import on_shards_that_know
-from ..audit import record
 from .reasons import as_reason
 
 MANAGE_WORKER: Final = "django_pgjobs.manage_worker"

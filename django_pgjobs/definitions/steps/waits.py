@@ -1,7 +1,7 @@
 """Waits: steps that suspend the job until a time, a message, or the end of other jobs.
 
 A wait that isn't over ends the attempt like a snooze until its deadline, so the stager handles
-timeouts. The sender of a message and maintenance/steps.py make the job pending earlier.
+timeouts. The sender of a message and maintenance/unblocking/steps.py make the job pending earlier.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from ..output import add_json_option, as_json, one_line, write_table
 from ..shard_command import PrintingCommand
 
 if TYPE_CHECKING:
-    from ...celery.differences import Difference
+    from ...celery.moving.differences import Difference
 
 
 class Command(PrintingCommand):
@@ -36,7 +36,7 @@ class Command(PrintingCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         if find_spec("celery") is None:
             raise CommandError("There is nothing to report: Celery is not installed.")
-        from ...celery.differences import EXPLANATIONS, compare_app, compare_tasks  # noqa: PLC0415
+        from ...celery.moving.differences import EXPLANATIONS, compare_app, compare_tasks  # noqa: PLC0415
 
         try:
             app = _load_app(options["app"] or get_settings().celery_app)

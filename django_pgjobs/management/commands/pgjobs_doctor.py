@@ -13,10 +13,10 @@ from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import count_days_ahead
-from ...observability.disruptions import check_writes
-from ...observability.doctor import INCOMPLETE, as_dict, examine, examine_server
-from ...observability.findings import Check, Finding
-from ...observability.schema import first_line, require_usable_schema
+from ...observability.database.doctor import INCOMPLETE, as_dict, examine, examine_server
+from ...observability.database.findings import Check, Finding
+from ...observability.database.schema import first_line, require_usable_schema
+from ...observability.status.disruptions import check_writes
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.maintenance.database_state import (
     DatabaseState,

@@ -13,7 +13,7 @@ from ...administration.operations.workers import drain_worker, resume_worker
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
-from ...observability.schema import require_schema
+from ...observability.database.schema import require_schema
 from ...store.monitoring.lists import WorkerRow, list_workers
 from ...suggestions import suggest
 from ...terminal import note_progress

@@ -7,10 +7,10 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.reencryption import reencrypt
+from ...administration.privacy.reencryption import reencrypt
 from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
-from ...observability.schema import require_schema
+from ...observability.database.schema import require_schema
 from ..interaction import showing_progress
 from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand

@@ -16,7 +16,7 @@ from ...administration.operations.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...observability.schema import require_schema
+from ...observability.database.schema import require_schema
 from ...parsing import parse_list
 from ...suggestions import nearest
 from ..interaction import add_no_input_option, showing_progress

@@ -10,8 +10,8 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...conf import get_settings
-from ...observability.plans import Verdict, judge_statements
-from ...observability.schema import require_schema
+from ...observability.database.plans import Verdict, judge_statements
+from ...observability.database.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.monitoring.explain import psql_scripts
 from ...suggestions import suggest

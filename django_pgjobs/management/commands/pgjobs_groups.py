@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.groups import make_groups
+from ...administration.access.groups import make_groups
 from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 

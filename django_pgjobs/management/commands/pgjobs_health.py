@@ -11,7 +11,7 @@ from textwrap import fill
 from typing import Any
 
 from ...observability.durations import duration
-from ...observability.health_report import report_health
+from ...observability.status.health_report import report_health
 from ..output import one_line, write_table
 from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...celery.periodic_tasks import ImportedTask, import_periodic_tasks
+from ...celery.moving.periodic_tasks import ImportedTask, import_periodic_tasks
 from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 

@@ -14,8 +14,8 @@ from django.utils.text import Truncator
 from ...celery.messages import TASK_ID
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
-from ...observability.schema import require_schema
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of

@@ -13,7 +13,7 @@ from ...alerts.watcher import alert_threads
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
-from ...observability.schema import first_line, require_usable_schema
+from ...observability.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness

@@ -12,7 +12,7 @@ from django.db import Error
 
 from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
-from ...observability.schema import first_line, require_usable_schema
+from ...observability.database.schema import first_line, require_usable_schema
 from ..arguments import add_reason_option, in_seconds, tenant
 from ..interaction import showing_progress
 from ..output import add_json_option, write_result

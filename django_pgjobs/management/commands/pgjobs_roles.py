@@ -9,7 +9,7 @@ from django.core.management.base import CommandError
 from django.db import connections
 
 from ...conf import get_settings
-from ...observability.schema import require_schema
+from ...observability.database.schema import require_schema
 from ..role_script import ROLES, role_script
 from ..shard_command import ShardCommand
 

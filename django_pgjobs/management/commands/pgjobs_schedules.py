@@ -12,16 +12,16 @@ from typing import Any
 from django.core.management.base import CommandError
 from django.db.models import QuerySet
 
-from ...administration.declared_schedules import compare, synchronize
+from ...administration.cron.declared_schedules import compare, synchronize
+from ...administration.cron.schedule_warnings import warnings_of
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
-from ...administration.schedule_warnings import warnings_of
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.mistakes import find_mistakes
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
-from ...observability.schema import require_schema
+from ...observability.database.schema import require_schema
 from ...parsing import parse_list
 from ...shards import ask_each
 from ...suggestions import nearest

@@ -16,8 +16,8 @@ from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
 from ...models.waits import steps_with_status
-from ...observability.schema import require_schema
-from ...observability.steps import describe_wait, find_wait
+from ...observability.database.schema import require_schema
+from ...observability.jobs.steps import describe_wait, find_wait
 from ..arguments import add_ids_argument
 from ..job_facts import facts_of, shown_status
 from ..names import refuse_unknown_ids

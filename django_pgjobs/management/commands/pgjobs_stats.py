@@ -10,10 +10,10 @@ from django.db.models import Count
 
 from ...conf import get_settings
 from ...models import ActiveJob
+from ...observability.database.schema import require_schema
 from ...observability.durations import duration
-from ...observability.health import read_queue_states
 from ...observability.scaling import wanted_slots
-from ...observability.schema import require_schema
+from ...observability.status.health import read_queue_states
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_statistics

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.sweeping import sweep
+from ...administration.privacy.sweeping import sweep
 from ..interaction import add_no_input_option, showing_progress
 from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand

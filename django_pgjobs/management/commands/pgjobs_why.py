@@ -7,8 +7,8 @@ from dataclasses import asdict
 from typing import Any
 
 from ...conf import get_settings
+from ...observability.database.schema import require_schema
 from ...observability.diagnosis import diagnose
-from ...observability.schema import require_schema
 from ..arguments import add_ids_argument
 from ..names import refuse_unknown_ids
 from ..output import add_json_option, write_result

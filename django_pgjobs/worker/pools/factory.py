@@ -21,7 +21,7 @@ from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain
-from ..run.steps import Ended
+from ..run.phases import Ended
 from .force_stops import ForceStops
 from .loop import LoopPool
 from .pool import Pool, PoolGroup

@@ -3,10 +3,10 @@
 A pool calls ``run`` and passes the outcome to the finisher, which records it. The steps are::
 
     1. look up the job's definition, and close obsolete database connections
-    2. decode the arguments and start the timeouts      steps.py
+    2. decode the arguments and start the timeouts      phases.py
     3. record a once-only start, and send job_started   starts.py, reporting.py
     4. call the handler through the middleware          handler_call.py, deadlines.py
-    5. turn its result into a Success                   steps.py
+    5. turn its result into a Success                   phases.py
        or its exception into an Ending                  endings.py
     6. after an early end, end what it has started      leftovers.py
     7. log the outcome and send job_finished            reporting.py
@@ -55,10 +55,10 @@ from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers, kill_programs, programs_killed
+from .phases import Chunk, Ended, Steps
 from .reporting import areport, asend, report, send, sentry_scope
 from .stacks import is_inside
 from .starts import begin, needs_start, record_starts
-from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
 

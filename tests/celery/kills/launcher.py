@@ -24,7 +24,7 @@ MODULES = {
     ),
     "pgjobs_worker": (
         "django_pgjobs.management.commands.pgjobs_worker",
-        "django_pgjobs.celery.lifecycle",
+        "django_pgjobs.celery.running.lifecycle",
     ),
 }
 

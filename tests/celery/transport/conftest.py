@@ -4,8 +4,8 @@ import threading
 
 import pytest
 
-from django_pgjobs.celery import bus
-from django_pgjobs.celery.definitions import register
+from django_pgjobs.celery.broker import bus
+from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
 from tests.fix_workers import wait_until
 

@@ -9,7 +9,7 @@ from django.db import ProgrammingError, transaction
 from django.db import connection as django_connection
 from kombu.common import Broadcast
 
-from django_pgjobs.celery import bus
+from django_pgjobs.celery.broker import bus
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models.celery import CeleryBusMessage

@@ -13,7 +13,7 @@ from django_pgjobs.administration.operations.forecasts import CHORD_LOST, plan_r
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.celery import CeleryChord
-from django_pgjobs.observability.redrives import advise_redrive
+from django_pgjobs.observability.jobs.redrives import advise_redrive
 from django_pgjobs.store.gates.hooks import declare_hooks
 from django_pgjobs.testing import run_jobs
 

@@ -10,8 +10,8 @@ from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 from django_pgjobs import job
-from django_pgjobs.celery.checks import list_problems, list_worker_problems
 from django_pgjobs.celery.loading import TRANSPORT
+from django_pgjobs.celery.moving.checks import list_problems, list_worker_problems
 
 from . import tasks
 

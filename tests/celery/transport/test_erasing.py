@@ -8,7 +8,7 @@ from django.db import connection
 
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
-from django_pgjobs.administration.erased_tasks import REASON
+from django_pgjobs.administration.privacy.erased_tasks import REASON
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs

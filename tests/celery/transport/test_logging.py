@@ -19,7 +19,7 @@ from django.conf import settings
 settings.configure(INSTALLED_APPS=["django_pgjobs"])
 django.setup()
 
-from django_pgjobs.celery.lifecycle import CeleryExtension
+from django_pgjobs.celery.running.lifecycle import CeleryExtension
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.terminal import log_to_stderr

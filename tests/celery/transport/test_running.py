@@ -14,8 +14,8 @@ from django.db.models.functions import Now
 from kombu.exceptions import ContentDisallowed, DecodeError
 
 from django_pgjobs import operations
-from django_pgjobs.administration.erased_tasks import SETTLE
-from django_pgjobs.celery.definitions import definition_of
+from django_pgjobs.administration.privacy.erased_tasks import SETTLE
+from django_pgjobs.celery.running.definitions import definition_of
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, UnknownJob
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt

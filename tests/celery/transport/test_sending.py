@@ -20,8 +20,8 @@ from kombu import Connection, Consumer, Queue
 from kombu.common import Broadcast
 
 from django_pgjobs import job
+from django_pgjobs.celery.broker.options import TransportOptions
 from django_pgjobs.celery.messages import read_call, task_id_of
-from django_pgjobs.celery.options import TransportOptions
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import eager_jobs, run_jobs

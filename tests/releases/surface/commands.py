@@ -44,8 +44,8 @@ EXAMPLES = {
 
 #: Commands that need Celery or several databases, and the dataclass that they print.
 DATACLASSES = {
-    "pgjobs_celery_report": ("tasks[].", "celery.differences.TaskReport"),
-    "pgjobs_import_beat": ("[].", "celery.periodic_tasks.ImportedTask"),
+    "pgjobs_celery_report": ("tasks[].", "celery.moving.differences.TaskReport"),
+    "pgjobs_import_beat": ("[].", "celery.moving.periodic_tasks.ImportedTask"),
     "pgjobs_move_tenant": ("", "administration.tenant_moves.Moved"),
 }
 

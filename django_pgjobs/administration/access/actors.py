@@ -1,0 +1,89 @@
+"""The actor of an operation: its type, its permissions, and its name in the audit log."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol, TypeAlias
+
+from django.utils.translation import gettext as _
+
+from ...exceptions import OperationError, PermissionRequired
+from .system_actors import SystemActor
+from .tenants import tenants_of
+
+
+class User(Protocol):
+    """What operations need from a user. ``request.user`` always qualifies."""
+
+    def get_username(self) -> str:
+        """Return the name to record in the audit log."""
+
+    def has_perm(self, permission: str, /) -> bool:
+        """Return whether the user has a permission."""
+
+
+#: Who performs an operation. None stands for the project's own code, which may do everything.
+Actor: TypeAlias = User | SystemActor | None
+
+#: The last words of the permissions that apply per tenant. All others affect every tenant.
+_PER_TENANT: Final = frozenset(
+    {
+        "job",
+        "payload",
+        "schedule",
+        "activejob",
+        "completedjob",
+        "jobattempt",
+        "auditentry",
+        "cronschedule",
+        "quota",
+        "tenantconfig",
+    }
+)
+
+#: The name that is stored when there is no user.
+_SYSTEM: Final = "the system"
+
+
+def may(actor: Actor, permission: str) -> bool:
+    """Return whether the actor has a permission, such as ``django_pgjobs.cancel_job``.
+
+    A user who is limited to some tenants can't view or change what all tenants share, such as a
+    queue, even with the permission.
+    """
+    return actor is None or (
+        bool(actor.has_perm(permission)) and is_in_tenant_scope(actor, permission)
+    )
+
+
+def is_in_tenant_scope(actor: Actor, permission: str) -> bool:
+    """Return whether the permission applies per tenant, or the actor can access all tenants."""
+    return permission.rpartition("_")[2] in _PER_TENANT or tenants_of(actor) is None
+
+
+def require(actor: Actor, permission: str) -> None:
+    """Check that the actor has a permission.
+
+    Raises:
+        PermissionRequired: the user lacks it, or it affects all tenants and they are limited to
+            some.
+    """
+    if not (actor is None or hasattr(actor, "has_perm")):
+        raise OperationError(f"The acting user must be a user object, not {actor!r}.")
+    if actor is None or may(actor, permission):
+        return
+    user = f"User {name!r}" if (name := name_of(actor)) else "An anonymous user"
+    text = f"{user} lacks the permission {permission}."
+    if actor.has_perm(permission):
+        text = f"{user} is limited to some tenants, but {permission} affects them all."
+    raise PermissionRequired(text, permission=permission)
+
+
+def name_of(actor: Actor) -> str:
+    """Return the actor's name as it is stored in the audit log and on jobs."""
+    return str(actor.get_username()) if actor is not None else _SYSTEM
+
+
+def shown(name: str) -> str:
+    """Return a stored actor name for display. Usernames are returned unchanged."""
+    # Translators: stands in for a username, as in "Paused by application code".
+    return _("application code") if name == _SYSTEM else name

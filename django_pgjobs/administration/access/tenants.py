@@ -1,0 +1,62 @@
+"""Tenant scope: which tenants' jobs an operator may view and change.
+
+``PGJOBS["OPERATOR_TENANTS"]`` names a function that takes a user and returns tenant ids, or None
+for all tenants. The id 0 stands for jobs without a tenant. Without the setting, no one is limited.
+
+An admin page enforces the scope like this:
+
+- It gets rows from ``page.get_queryset(request)``, never from ``Model.objects``.
+- It checks permissions with ``actors.may(request.user, permission)``, never with ``has_perm``.
+  A limited user has no access to what all tenants share: queues, workers, limits and breakers.
+- It passes ``tenants=tenants_of(request.user)`` to queries for statistics. A figure that can't be
+  broken down by tenant is hidden from limited users.
+- It changes jobs through ``administration``, which treats other tenants' jobs as nonexistent.
+
+``tests/admin/test_tenants.py`` checks that other tenants' jobs make no difference to any page.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from django.db import models
+
+from ...conf import find_function, get_settings
+from .system_actors import SystemActor
+
+if TYPE_CHECKING:
+    from .actors import Actor
+
+Rows = TypeVar("Rows", bound=models.QuerySet[Any])
+
+#: Cached on the user, as Django caches permissions, because one page checks many times.
+_CACHE: Final = "_pgjobs_tenants"
+
+
+def tenants_of(actor: Actor) -> frozenset[int] | None:
+    """Return the tenants that the actor is limited to, or None if they can access all.
+
+    Raises:
+        ImproperlyConfigured: ``PGJOBS["OPERATOR_TENANTS"]`` doesn't name a function.
+    """
+    if isinstance(actor, SystemActor):
+        return actor.tenants
+    path = get_settings().operator_tenants
+    if actor is None or path is None:
+        return None
+    if not hasattr(actor, _CACHE):
+        found = find_function("OPERATOR_TENANTS", path)(actor)
+        setattr(actor, _CACHE, None if found is None else frozenset(found))
+    tenants: frozenset[int] | None = getattr(actor, _CACHE)
+    return tenants
+
+
+def is_own(actor: Actor, tenant_id: int | None) -> bool:
+    """Return whether the actor may change a tenant's data. None means data shared by all."""
+    tenants = tenants_of(actor)
+    return tenants is None or tenant_id in tenants
+
+
+def within(rows: Rows, tenants: frozenset[int] | None) -> Rows:
+    """Filter ``rows`` by ``tenants``, unless that is None."""
+    return rows if tenants is None else rows.filter(tenant_id__in=sorted(tenants))

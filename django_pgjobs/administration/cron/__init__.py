@@ -1,0 +1,1 @@
+"""Store schedules, and check the stored ones."""

@@ -1,0 +1,203 @@
+"""Synchronize the schedules that are declared in code to the database, at deploy time.
+
+``migrate`` and ``pgjobs_schedules --sync`` do this. The maintenance process doesn't, because it
+may be running without the project's code, or with an older release.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass, field
+from typing import Any
+
+from django.conf import settings as django_settings
+from django.db import connections, transaction
+from django.db.models import Q
+from django.db.models.functions import Now
+
+from ...conf import get_settings
+from ...definitions.registry import Registry
+from ...definitions.schedules.declaration import Schedule
+from ...exceptions import InvalidSchedule
+from ...models import CronSchedule
+from ...store.connections.hidden_values import bound_on_server
+from ...store.shards.ids import list_held_tenants
+from ..all_shards import on_all_shards
+from .schedule_columns import changed_columns, encrypted_columns, find_schedule, shard_of_schedule
+
+_TIMING = frozenset({"cron_expression", "timezone"})
+
+
+@dataclass(slots=True)
+class Changes:
+    """The differences between the declared schedules and the database, as lists of names.
+
+    Attributes:
+        created: new schedules.
+        changed: schedules whose declaration has changed.
+        restored: schedules that had been removed from the code and are declared again.
+        removed: schedules that are no longer declared.
+        kept: schedules that were not removed, because a module that may declare them could not be
+            imported.
+        taken: schedules that were skipped because one created elsewhere has the same name.
+    """
+
+    created: list[str] = field(default_factory=list)
+    changed: list[str] = field(default_factory=list)
+    restored: list[str] = field(default_factory=list)
+    removed: list[str] = field(default_factory=list)
+    taken: list[str] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)
+
+    def __bool__(self) -> bool:
+        return any(
+            (self.created, self.changed, self.restored, self.removed, self.taken, self.kept)
+        )
+
+    def __str__(self) -> str:
+        parts = [
+            ("created", self.created),
+            ("changed", self.changed),
+            ("restored", self.restored),
+            ("removed", self.removed),
+            ("skipped (name already used by a schedule created elsewhere)", self.taken),
+            ("kept (a module that may declare them cannot be imported)", self.kept),
+        ]
+        return "; ".join(f"{word}: {', '.join(names)}" for word, names in parts if names) or "-"
+
+
+@on_all_shards
+def synchronize(registry: Registry) -> Changes:
+    """Update this codebase's schedule rows to match the registry, in one transaction.
+
+    Pauses and the record of past ticks are kept. A schedule that is declared again, or whose cron
+    expression or time zone changed, doesn't fire for ticks before now. One that is no longer
+    declared stops firing, but its row and history stay until it is deleted. Schedules created by
+    users or by other codebases aren't touched.
+
+    Raises:
+        InvalidSchedule: a schedule's arguments are too large. Nothing is written.
+    """
+    alias = get_settings().database
+    synchronization = _Synchronization(registry, alias)
+    with transaction.atomic(using=alias), bound_on_server(connections[alias]):
+        return synchronization.run()
+
+
+@on_all_shards
+def compare(registry: Registry) -> Changes:
+    """Return the changes that ``synchronize`` would make, without making them."""
+    alias = get_settings().database
+    synchronization = _Synchronization(registry, alias)
+    with transaction.atomic(using=alias), bound_on_server(connections[alias]):
+        changes = synchronization.run()
+        transaction.set_rollback(True, using=alias)
+    return changes
+
+
+class _Synchronization:
+    """Create it outside the transaction, which a module that the registry imports could break."""
+
+    def __init__(self, registry: Registry, alias: str) -> None:
+        self._registry = registry
+        self._declared = {schedule.key: schedule for schedule in registry.schedules}
+        self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
+        self._rows = CronSchedule.objects.using(alias)
+        self._alias = alias
+        self._owner = get_settings().schedule_owner
+        self._changes = Changes()
+
+    def run(self) -> Changes:
+        """Write the differences."""
+        names = [name for name, _ in self._declared]
+        # The row locks serialize this with a maintenance process that is firing the schedules.
+        concerned = self._rows.select_for_update().filter(Q(owner=self._owner) | Q(name__in=names))
+        rows = {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
+        here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
+        for key, schedule in sorted(here.items()):
+            columns = _columns(schedule)
+            if key not in rows and (former := self._find_former(schedule, rows)):
+                self._update(rows.pop(former), columns | {"name": schedule.name})
+            elif key not in rows:
+                self._create(key, columns)
+            elif rows[key].owner != self._owner:
+                self._changes.taken.append(schedule.name)
+            else:
+                self._update(rows[key], columns)
+        for key, row in rows.items():
+            if key not in here and row.owner == self._owner and row.removed_at is None:
+                if key not in self._declared and self._may_be_declared(row):
+                    self._changes.kept.append(row.name)
+                else:
+                    self._remove(row)
+        return self._changes
+
+    def _find_former(
+        self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
+    ) -> tuple[str, int] | None:
+        """Return the key that a schedule had before its job, which it is named after, was renamed.
+
+        A new row would lose the pause and the last tick.
+        """
+        job = self._registry.find(schedule.job_name)
+        for name in job.former_names if job and job.name == schedule.name else ():
+            key = name, schedule.options.tenant
+            if key in rows and key not in self._declared and rows[key].owner == self._owner:
+                return key
+        return None
+
+    def _may_be_declared(self, row: CronSchedule) -> bool:
+        """Return whether a module that could not be imported may declare a schedule.
+
+        Another queue's ``tasks`` module may never be importable, and must not prevent removals.
+        """
+        failures = self._registry.failed_imports
+        is_visible = (
+            row.job_name in self._registry or row.job_name.rpartition(".")[0] in sys.modules
+        )
+        return any(one.may_declare or not is_visible for one in failures)
+
+    def _belongs_here(self, schedule: Schedule) -> bool:
+        tenant, queue = schedule.options.tenant, schedule.options.queue
+        # The tenant move will bring the row along. A new row would lose the pause and last tick.
+        if tenant in self._held and (found := find_schedule(*schedule.key)):
+            return self._alias in found
+        return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias
+
+    def _create(self, key: tuple[str, int], columns: dict[str, Any]) -> None:
+        name, tenant = key
+        row = CronSchedule(
+            name=name, tenant_id=tenant, owner=self._owner, **encrypted_columns(columns, tenant)
+        )
+        # Two deploys may run at once.
+        self._rows.bulk_create([row], ignore_conflicts=True)
+        self._changes.created.append(name)
+
+    def _update(self, row: CronSchedule, columns: dict[str, Any]) -> None:
+        changed = changed_columns(row, columns)
+        is_restored = row.removed_at is not None
+        if not changed and not is_restored:
+            return
+        values: dict[str, Any] = {
+            **encrypted_columns(columns, row.tenant_id),
+            "removed_at": None,
+            "next_run_at": None,
+        }
+        if is_restored or changed & _TIMING:
+            values |= {"active_since": Now(), "queued_slot_at": None, "problem": ""}
+        self._rows.filter(pk=row.pk).update(**values)
+        (self._changes.restored if is_restored else self._changes.changed).append(row.name)
+
+    def _remove(self, row: CronSchedule) -> None:
+        self._rows.filter(pk=row.pk).update(removed_at=Now(), queued_slot_at=None)
+        self._changes.removed.append(row.name)
+
+
+def _columns(schedule: Schedule) -> dict[str, Any]:
+    size, limit = len(schedule.payload.encode()), get_settings().max_payload_bytes
+    if size > limit:
+        raise InvalidSchedule(
+            f"The arguments of schedule {schedule.name!r} are {size} bytes, but "
+            f"PGJOBS['MAX_PAYLOAD_BYTES'] allows at most {limit}."
+        )
+    return schedule.columns(default_timezone=django_settings.TIME_ZONE)

@@ -1,0 +1,105 @@
+"""Schedule rows: which shard they belong on, and encryption of their arguments."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from django.db.models import QuerySet
+
+from ...conf import get_settings, get_shards
+from ...definitions.arguments.encryption import decrypt_arguments, encrypted_names
+from ...definitions.arguments.payloads import encode
+from ...definitions.registry import registry
+from ...definitions.schedules.expressions import read_expression
+from ...exceptions import (
+    EncryptionKeyMissing,
+    InvalidPayload,
+    InvalidSchedule,
+    OperationError,
+    UndecodablePayload,
+)
+from ...models import CronSchedule
+from ...producer.safeguards import safeguard
+from ...shards import ask_each, shard_for
+
+
+def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, Any]:
+    """Return ``columns`` with the plaintext ``payload`` encrypted as the schedule's job requires.
+
+    Raises:
+        InvalidSchedule: an argument looks like a secret, and the settings reject those.
+    """
+    definition = registry.find(columns["job_name"])
+    if definition is None:
+        return dict(columns)
+    try:
+        payload = safeguard(encode(columns["payload"]), definition, tenant_id=tenant_id)
+    except InvalidPayload as error:
+        raise InvalidSchedule(str(error)) from None
+    return {**columns, "payload": json.loads(payload)}
+
+
+def readable_payload(row: CronSchedule) -> Any:
+    """Return a schedule's payload, decrypted if this process has the key."""
+    try:
+        return decrypt_arguments(row.payload, job_name=row.job_name, tenant_id=row.tenant_id)
+    except (EncryptionKeyMissing, UndecodablePayload):
+        return row.payload
+
+
+def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
+    """Return the names of the columns in which a row differs from ``columns``.
+
+    The payload also counts as changed if different arguments should now be encrypted.
+    """
+    written = encrypted_columns(columns, row.tenant_id)["payload"]
+    is_stored_alike = encrypted_names(row.payload) == encrypted_names(written)
+    stored = {name: getattr(row, name) for name in columns} | {"payload": readable_payload(row)}
+    # Another spelling of the same times must not restart the schedule and lose its missed runs.
+    with suppress(InvalidSchedule):
+        stored["cron_expression"] = read_expression(row.cron_expression)[0]
+    changed = {name for name, value in columns.items() if stored[name] != value}
+    return changed if is_stored_alike else changed | {"payload"}
+
+
+def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
+    """Return the shard that a schedule belongs on, which is the shard of its jobs."""
+    definition = registry.find(job_name)
+    return shard_for(tenant=tenant, queue=queue or (definition.queue if definition else None))
+
+
+def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
+    """Return a schedule's row on each shard where it is in use, by alias.
+
+    Raises:
+        ShardUnavailable: a shard that may have the schedule is down.
+    """
+    found = ask_each(lambda: _in_use(name, tenant).first(), get_shards())
+    return {alias: row for alias, row in found.items() if row is not None}
+
+
+def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
+    """Return the shard to write a schedule to. An existing one stays put: a copy would fire too.
+
+    Raises:
+        OperationError: the new queue or job would put the schedule on a different shard.
+        ShardUnavailable: a shard that may have the schedule is down.
+    """
+    home = shard_of_schedule(tenant, queue, job_name)
+    if not get_settings().shards or _in_use(name, tenant).using(home).exists():
+        return home
+    for alias, row in find_schedule(name, tenant).items():
+        if shard_of_schedule(tenant, row.queue_name, row.job_name) != home:
+            raise OperationError(
+                f"Schedule {name!r} is on shard {alias!r}, but its jobs would now belong on "
+                f"{home!r}. Delete the schedule and create it again."
+            )
+        return alias
+    return home
+
+
+def _in_use(name: str, tenant: int) -> QuerySet[CronSchedule]:
+    return CronSchedule.objects.filter(name=name, tenant_id=tenant, removed_at=None)

@@ -1,0 +1,114 @@
+"""Erase a Celery task without leaving its result, its chain or its chord waiting forever.
+
+A worker tells Celery of a cancelled task in the task's hook, which may run after the message has
+been erased. So the hook is spared, and the erased job keeps an *outline* for it: the ids and names
+of the tasks that wait, without any arguments.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+from django.db import connections
+
+from ...conf import get_settings
+from ...definitions.arguments.encryption import stored_arguments
+from ...exceptions import PgJobsError
+from ...models import ActiveJob, CompletedJob
+from ...store.execute import JobId
+from ...store.gates.hooks import find_hook_jobs
+
+#: The name of the hook of every task.
+SETTLE: Final = "django_pgjobs.celery.settle"
+
+#: The reason with which an erasure cancels jobs.
+REASON: Final = "Data is erased."
+
+#: The key of the outline in an erased job's meta.
+OUTLINE: Final = "celery_outline"
+
+#: The canvases that contain other signatures, and where.
+_CANVASES: Final = {"chain": ("tasks",), "group": ("tasks",), "chord": ("header", "body")}
+
+
+def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[JobId, JobId]:
+    """Map the ``on_failure`` jobs of these jobs to them, except for the hooks of Celery tasks.
+
+    Those have no arguments, only a copy of the task's meta, which ``scrub`` removes.
+    """
+    hooks = find_hook_jobs(connections[get_settings().database], ids)
+    # In this order, a hook that finishes in between is found in the history.
+    for model in (ActiveJob, CompletedJob):
+        spared = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
+        for hook_id, meta in spared.values_list("pk", "meta"):
+            del hooks[hook_id]
+            for table in (ActiveJob, CompletedJob) if scrub and meta else ():
+                table.objects.filter(pk=hook_id).update(meta=None)
+    return hooks
+
+
+@contextmanager
+def keeping_outlines(ids: list[JobId], texts: Collection[str]) -> Iterator[None]:
+    """Leave an outline on those jobs that the block erases before their hook has finished.
+
+    An outline that contains one of the erased ``texts``, as in a task's id, is not kept.
+    """
+    hooks = find_hook_jobs(connections[get_settings().database], ids)
+    waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
+    parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
+    outlines = {job.pk: outline_of(job) for job in CompletedJob.objects.filter(pk__in=parents)}
+    yield
+    for job_id, outline in outlines.items():
+        stored = json.dumps(outline, ensure_ascii=False).lower()
+        if outline and not any(text.lower() in stored for text in texts):
+            CompletedJob.objects.filter(pk=job_id).update(meta={OUTLINE: outline})
+
+
+def outline_of(job: CompletedJob) -> dict[str, Any] | None:
+    """Return what Celery needs of a task's request to end it; only the id unless it is JSON."""
+    meta = job.meta or {}
+    if "celery" not in meta:
+        return meta.get(OUTLINE)
+    outline = {"id": meta["celery"], "task": job.job_name}
+    with suppress(PgJobsError, AttributeError, LookupError, TypeError, ValueError):
+        message = stored_arguments(job)
+        headers, embed = json.loads(message["envelope"])["headers"], json.loads(message["body"])[2]
+        outline |= {name: headers.get(name) for name in ("group", "group_index")}
+        outline |= {name: _without_arguments(embed.get(name)) for name in ("chord", "chain")}
+    return outline
+
+
+def _without_arguments(signature: Any) -> Any:
+    """Return the names and ids in a signature, or in a list of them."""
+    if isinstance(signature, list):
+        return [_without_arguments(one) for one in signature]
+    if signature is None:
+        return None
+    kind, given = signature.get("subtask_type"), signature.get("options") or {}
+    options = {
+        name: given[name]
+        for name in ("task_id", "group_id", "group_index", "queue")
+        if name in given
+    }
+    options |= {
+        name: _without_arguments(given[name]) for name in ("chord", "chain") if given.get(name)
+    }
+    errbacks = given.get("link_error") or []
+    # One that has arguments can't be called without them.
+    options["link_error"] = [
+        _without_arguments(one)
+        for one in (errbacks if isinstance(errbacks, list) else [errbacks])
+        if not (one.get("args") or one.get("kwargs"))
+    ]
+    parts = _CANVASES.get(kind, ())
+    return {
+        "task": signature["task"],
+        "args": [],
+        "kwargs": {name: _without_arguments(signature["kwargs"].get(name)) for name in parts},
+        "options": options,
+        "subtask_type": kind if parts else None,
+        "immutable": signature.get("immutable", False),
+    }

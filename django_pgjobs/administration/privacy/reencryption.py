@@ -1,0 +1,215 @@
+"""Key rotation: re-encrypt stored arguments with the first key in the settings."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from django.db import connections, models, transaction
+
+from ...conf import get_settings
+from ...definitions.arguments.dict_order import order_in, order_of, with_order
+from ...definitions.arguments.encryption import (
+    decrypt_arguments,
+    encrypt_arguments,
+    encrypted_names,
+    needs_new_key,
+    ordered_payload,
+)
+from ...definitions.arguments.files import files_of, read_remaining_files, write_files
+from ...definitions.arguments.payloads import encode, is_erased
+from ...definitions.arguments.protection import names_to_encrypt
+from ...definitions.registry import registry
+from ...definitions.steps.values import FAILED, Owner, is_encrypted
+from ...exceptions import (
+    EncryptionKeyMissing,
+    OperationError,
+    StorageUnavailable,
+    UndecodablePayload,
+)
+from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models.steps import VALUE_COLUMNS
+from ...store.connections.hidden_values import bound_on_server
+from ...terminal import count_for_progress, note_progress
+from ..access.visibility import require_all_rows
+from ..all_shards import on_all_shards
+
+#: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
+_BATCH: Final = 200
+
+#: The maximum number of passes. One may not be enough: rows can be locked or change tables.
+_PASSES: Final = 5
+
+
+@dataclass(slots=True)
+class Reencryption:
+    """The result of a re-encryption, as numbers of jobs, schedules, steps and messages.
+
+    Attributes:
+        changed: re-encrypted.
+        unreadable: encrypted with a key that isn't in the settings, or tampered with.
+        busy: still outdated in the last pass, because they were locked or new.
+        lost_files: a message for each argument file that was deleted or changed. No key can read
+            those, so they don't hold up a rotation.
+    """
+
+    changed: int = 0
+    unreadable: int = 0
+    busy: int = 0
+    lost_files: list[str] = field(default_factory=list)
+
+
+@on_all_shards
+def reencrypt() -> Reencryption:
+    """Encrypt the arguments, steps and messages of all jobs and schedules with the first key.
+
+    This includes plaintext arguments that their job now declares as encrypted. Afterward the other
+    keys are needed only for backups.
+
+    Raises:
+        OperationError: row-level security may hide some rows from this process, or the storage for
+            large arguments failed.
+    """
+    require_all_rows()
+    changed = 0
+    done = _Pass()
+    for _ in range(_PASSES):
+        done = _Pass()
+        # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
+        for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
+            for ids in _ids(model):
+                _reencrypt(model, ids, done)
+                if model is not CronSchedule:
+                    _reencrypt_steps(model, ids, done)
+        changed += done.changed
+        if not done.outdated:
+            break
+    return Reencryption(changed, len(done.unreadable), done.outdated, sorted(done.lost_files))
+
+
+def encrypt_steps(ids: list[int]) -> None:
+    """Encrypt the step results and messages of unfinished jobs, if their job names require it."""
+    _reencrypt_steps(ActiveJob, ids, _Pass())
+
+
+@dataclass(slots=True)
+class _Pass:
+    """The counts of one pass over the tables."""
+
+    changed: int = 0
+    unreadable: set[tuple[Any, int]] = field(default_factory=set)
+    outdated: int = 0
+    lost_files: set[str] = field(default_factory=set)
+
+
+def _ids(model: type[Any]) -> Iterator[list[int]]:
+    """Yield the ids of all rows, in batches."""
+    rows = model.objects.order_by("pk").values_list("pk", flat=True)
+    last, done, total = 0, 0, count_for_progress(rows.count)
+    while ids := list(rows.filter(pk__gt=last)[:_BATCH]):
+        yield ids
+        last, done = ids[-1], done + len(ids)
+        note_progress(f"Checking {model._meta.verbose_name_plural}", done, total)
+
+
+def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
+    connection = connections[get_settings().database]
+    columns = (
+        "pk",
+        "payload",
+        "job_name",
+        "tenant_id",
+        *(() if model is CronSchedule else ["meta"]),
+    )
+    rows = model.objects.filter(pk__in=ids).only(*columns)
+    # Prepare the payloads before locking any row, because reading and writing files is slow.
+    wanted = {}
+    for row in rows:
+        try:
+            payload = _encrypted(row, done)
+        except StorageUnavailable as error:
+            raise OperationError(f"{error} Keep the old keys, and run this again.") from error
+        except (EncryptionKeyMissing, UndecodablePayload):
+            done.unreadable.add((model, row.pk))
+            continue
+        if payload is not None:
+            wanted[row.pk] = (row.payload, payload)
+    if not wanted:
+        return
+    with transaction.atomic(using=connection.alias), bound_on_server(connection):
+        locked = rows.filter(pk__in=wanted).select_for_update(skip_locked=True)
+        changed = _write(model, locked, wanted)
+    done.changed += changed
+    done.outdated += len(wanted)
+
+
+def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
+    """Encrypt the step results and messages of some jobs, each in a statement of its own."""
+    job_name = model.objects.filter(pk=models.OuterRef("job_id")).values("job_name")[:1]
+    for part, column in VALUE_COLUMNS:
+        rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
+        for row in rows.annotate(job_name=models.Subquery(job_name)).exclude(job_name=None):
+            before = getattr(row, column)
+            try:
+                after = _encrypted_value(row, before)
+            except (EncryptionKeyMissing, UndecodablePayload):
+                done.unreadable.add((model, row.job_id))
+                continue
+            if after is not None:
+                unchanged = part.objects.filter(pk=row.pk, **{column: before})
+                with bound_on_server(connections[get_settings().database]):
+                    done.changed += unchanged.update(**{column: after})
+                done.outdated += 1
+
+
+def _encrypted_value(row: Any, stored: str) -> str | None:
+    """Return a step's result or a message as it should be stored, or None if it is already."""
+    if stored == FAILED:
+        return None
+    value = {row.name: json.loads(stored)}
+    if not (needs_new_key(value) if encrypted_names(value) else is_encrypted(row.job_name)):
+        return None
+    owner = Owner(row.job_id, row.tenant_id)
+    return owner.seal(row.name, encode(owner.unseal(row.name, stored)))
+
+
+def _write(
+    model: type[Any], rows: models.QuerySet[Any], wanted: dict[int, tuple[Any, Any]]
+) -> int:
+    """Replace the payloads that haven't changed since they were read, and return how many."""
+    count = 0
+    for row in rows:
+        before, after = wanted[row.pk]
+        if row.payload == before:
+            count += model.objects.filter(pk=row.pk).update(**_columns(row, after))
+    return count
+
+
+def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
+    """Return the columns that change with a payload. The order of keys describes its plaintext."""
+    if isinstance(row, CronSchedule) or order_in(row.meta) is None:
+        return {"payload": payload}
+    order = order_of(encode(payload), has_kwargs=True)
+    return {"payload": payload, "meta": with_order(row.meta, order)}
+
+
+def _encrypted(row: ActiveJob | CompletedJob | CronSchedule, done: _Pass) -> dict[str, Any] | None:
+    """Return the payload as it should be stored, or None if it needs no change."""
+    if not isinstance(row.payload, dict) or is_erased(row.payload):
+        return None
+    stored = ordered_payload(row)
+    payload, lost = read_remaining_files(stored)
+    done.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
+    names = encrypted_names(payload)
+    definition = registry.load(row.job_name)
+    if definition is not None:
+        by_default = get_settings().encrypt
+        names |= set(names_to_encrypt(definition, payload, by_default=by_default))
+    if names == encrypted_names(payload) and not needs_new_key(payload):
+        return None
+    context: dict[str, Any] = {"job_name": row.job_name, "tenant_id": row.tenant_id}
+    encrypted = encrypt_arguments(decrypt_arguments(payload, **context), names, **context)
+    # The reference to a lost file stays, so that the file can be restored.
+    return {**stored, **write_files(encrypted, files_of(stored).keys() & payload.keys())}

@@ -1,0 +1,97 @@
+"""Recognize one value in its different spellings, so that an erasure misses none of them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import Any, Final
+from uuid import UUID
+
+from ...definitions.arguments.payloads import decode_stored, encode_value
+from ...exceptions import UndecodablePayload
+from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
+from ...parsing.errors import clean_text
+
+_HEX: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}"
+_UUID: Final = re.compile(rf"(?<![0-9a-z])(?:{_HEX})(?![0-9a-z])", re.I)
+_WHOLE_UUID: Final = re.compile(rf"(?:urn:uuid:|uuid\(.|[{{(])?({_HEX})['\"]?[)}}]?", re.I)
+_EMAIL: Final = re.compile(r"[^\s@]+@[^\s@]+\.[^\s@]+")
+
+_CONSTANTS: Final = {"true": True, "false": False, "null": None, "none": None}
+
+
+class Spellings:
+    """A value to search for, given as text or with its type.
+
+    Attributes:
+        stored: the value as it is stored if an argument has the same type and spelling.
+    """
+
+    def __init__(self, value: Any) -> None:
+        self.stored = json.loads(encode_value(value, "value"))
+        self._keys = {_key_of(value), _key_of(str(value))}
+        if isinstance(value, str):
+            self._keys.update(map(_key_of, _read(value)))
+        elif isinstance(value, date | time):
+            self._keys.add(_key_of(value.isoformat()))
+
+    def matches(self, stored: Any) -> bool:
+        """Return whether an argument, as it is stored, has this value."""
+        try:
+            return _key_of(decode_stored(stored)) in self._keys
+        except UndecodablePayload:
+            return False
+
+
+def spell_uuids(text: str) -> set[str]:
+    """Return the text, and the text with its UUIDs in both cases, with and without dashes."""
+    spellings: list[Callable[[UUID], str]] = [
+        str,
+        lambda uuid: uuid.hex,
+        lambda uuid: str(uuid).upper(),
+        lambda uuid: uuid.hex.upper(),
+    ]
+    bare = str(_read_uuid(text) or text)
+    return {text, *(_respell(bare, spell) for spell in spellings)}
+
+
+def _respell(text: str, spell: Callable[[UUID], str]) -> str:
+    return _UUID.sub(lambda found: spell(UUID(found[0])), text)
+
+
+def _read_uuid(text: str) -> UUID | None:
+    found = _WHOLE_UUID.fullmatch(clean_text(text))
+    return UUID(found[1]) if found else None
+
+
+def _read(text: str) -> Iterator[Any]:
+    """Yield the values that the text can stand for."""
+    yield clean_text(text) or text
+    with suppress(ValueError):
+        # 0815 is a code and 4,2 may be a list. Neither should erase the data of number 815 or 4.2.
+        if not re.match(r"0\d|.*,", clean_text(text)):
+            yield parse_decimal(text)
+    if text.lower() in _CONSTANTS:
+        yield _CONSTANTS[text.lower()]
+    for read in (parse_date, parse_datetime, parse_time, parse_duration):
+        with suppress(ValueError):
+            yield read(text)
+
+
+def _key_of(value: Any) -> tuple[str, Any]:
+    """Return a key that all spellings of a value share, and that no other value has."""
+    if isinstance(value, str):
+        text = value.strip()
+        return "other", _read_uuid(text) or (text.lower() if _EMAIL.fullmatch(text) else text)
+    if isinstance(value, datetime):
+        with suppress(ValueError):
+            return "datetime", parse_datetime(value).timestamp()
+    if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
+        return "number", parse_decimal(value)
+    if isinstance(value, list | dict):
+        return "json", json.dumps(value, sort_keys=True, default=str)
+    return "other", value

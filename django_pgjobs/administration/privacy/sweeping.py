@@ -1,0 +1,86 @@
+"""Garbage collection: delete the files of large arguments that no job refers to.
+
+File storage isn't transactional, and job rows disappear in many ways: a rollback, a purge, a
+replacement or a dropped partition. With mark and sweep, none of those has to deal with files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from django.db import Error, connections
+
+from ...conf import get_shards
+from ...definitions.arguments.files import delete_files, list_files
+from ...exceptions import OperationError, StorageUnavailable
+from ...models import ActiveJob
+from ...store.administer import list_payload_files
+from ...terminal import note_progress
+from ..access.visibility import require_all_rows
+
+#: A newer file may belong to a job that isn't committed yet.
+_GRACE: Final = timedelta(days=1)
+
+#: Jobs per statement. A long-running statement would hold back vacuum.
+_WINDOW: Final = 10_000
+
+#: The second pass finds a job that moved to a database that had already been read.
+_PASSES: Final = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Sweep:
+    """How many of the files written before yesterday are still used by a job, and how many not."""
+
+    used: int
+    unused: int
+
+
+def sweep(*, dry_run: bool = False) -> Sweep:
+    """Delete the files written before yesterday that no job in any of ``DATABASES`` refers to.
+
+    With ``dry_run``, only count them.
+
+    Raises:
+        OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
+    """
+    try:
+        old = list_files(before=(datetime.now(UTC) - _GRACE).date())
+        unused = set(old)
+        for alias in list(connections) * _PASSES:
+            if unused:
+                note_progress(f"Reading the jobs in {alias}")
+                unused.difference_update(_files_in(alias))
+        if not dry_run:
+            for done, name in enumerate(unused, 1):
+                delete_files([name])
+                note_progress("Files deleted", done, len(unused))
+    except StorageUnavailable as error:
+        raise OperationError(str(error)) from error
+    return Sweep(used=len(old) - len(unused), unused=len(unused))
+
+
+def _files_in(alias: str) -> Iterator[str]:
+    """Yield the names of the files that the jobs in a database refer to, if it has job tables."""
+    connection = connections[alias]
+    if connection.vendor != "postgresql":
+        return
+    try:
+        has_jobs = ActiveJob._meta.db_table in connection.introspection.table_names()
+        # On a shard, missing tables are an error. They don't prove that the files are unused.
+        if not has_jobs and alias not in get_shards():
+            return
+        require_all_rows(alias)
+        after: int | None = 0
+        while after is not None:
+            found = list_payload_files(connection, after_id=after, limit=_WINDOW)
+            yield from found.names
+            after = found.last_id
+    except Error as error:
+        raise OperationError(
+            f"No files were deleted, because database {alias!r} can't be read and may have jobs "
+            f"that need them. {error}"
+        ) from error

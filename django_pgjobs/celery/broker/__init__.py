@@ -1,0 +1,1 @@
+"""What replaces Celery's broker behind the transport: sending, the bus and remote control."""

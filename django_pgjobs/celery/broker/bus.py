@@ -1,0 +1,221 @@
+"""The bus: publish and subscribe, for the messages of Celery that aren't jobs.
+
+A message is a short-lived row on the first shard. NOTIFY only says that there is one, because its
+payload is small, any role may send and read it, and it doesn't pass a pooler.
+"""
+
+from __future__ import annotations
+
+import atexit
+import logging
+import os
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Sized
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from functools import cache
+from time import monotonic, sleep
+from typing import Any, Final
+
+import psycopg
+from celery.signals import worker_process_shutdown
+from django.db import Error, connections
+from kombu.utils import json
+
+from ...conf import PgJobsSettings, get_shards
+from ...definitions.arguments.encryption import decrypt_arguments, encrypt_arguments
+from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
+from ...store.connections.sessions import Session, SessionOptions, connect_beside
+from ...store.outages import is_unavailable
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+#: Seconds between a process's batches, and between its polls with and without LISTEN.
+_WRITE_EVERY: Final = 0.1
+_POLL_EVERY: Final = 1.0
+_POLL_UNNOTIFIED: Final = 0.2
+
+#: Seconds that a thread and its connection outlast their work. Celery's heartbeat comes every 2.
+_LINGER: Final = 3.0
+
+#: How many messages may wait in memory. Any more are dropped.
+_BACKLOG: Final = 50_000
+
+
+def bus_settings() -> PgJobsSettings:
+    """Return the settings of the shard that has the bus."""
+    return next(iter(get_shards().values())).settings
+
+
+def pack(message: Any, exchange: str, routing_key: str, *, is_urgent: bool = True) -> BusMessage:
+    """Serialize a message. Any may quote a task's arguments, so with a key all are encrypted."""
+    stored = {"message": json.dumps(message)}
+    if bus_settings().encryption_keys:
+        stored = encrypt_arguments(stored, ["message"], job_name=exchange, tenant_id=0)
+    return BusMessage(exchange, routing_key or "", json.dumps(stored), is_urgent)
+
+
+@contextmanager
+def _connect() -> Iterator[psycopg.Connection[Any]]:
+    alias = bus_settings().database
+    with connections[alias].wrap_database_errors, closing(connect_beside(alias)) as connection:
+        yield connection
+
+
+def send(message: BusMessage) -> None:
+    """Publish a message now, outside the caller's transaction. Raises Django's errors."""
+    with _connect() as connection:
+        write_bus(connection, [message])
+
+
+def send_soon(message: BusMessage) -> None:
+    """Publish a message with this process's next batch. Never blocks or raises."""
+    writer = _writer(os.getpid())
+    writer.backlog.append(message)
+    writer.ensure_running()
+
+
+class Subscription:
+    """Receives an exchange's messages whose routing keys match a regular expression.
+
+    Between ``open`` and ``close``, another thread passes them through ``amend``, adds them to
+    ``inbox`` and calls ``wake``.
+    """
+
+    def __init__(self, exchange: str, pattern: str) -> None:
+        self.inbox: deque[dict[str, Any]] = deque(maxlen=_BACKLOG)
+        self.wake: Callable[[], None] = lambda: None
+        self.amend: Callable[[Any], Any] = lambda message: message
+        self._exchange, self._pattern = exchange, pattern
+        self._since: str | None = None
+        self._reader = _reader(os.getpid())
+
+    @property
+    def is_open(self) -> bool:
+        """Whether more messages may arrive."""
+        return self in self._reader.subscriptions
+
+    def open(self) -> None:
+        """Receive every message that is published after this returns. Raises Django's errors."""
+        with _connect() as connection:
+            self.read(connection)
+        self._reader.subscriptions.add(self)
+        self._reader.ensure_running()
+
+    def close(self) -> None:
+        """Stop receiving."""
+        self._reader.subscriptions.discard(self)
+
+    def read(self, connection: psycopg.Connection[Any]) -> None:
+        """Fetch the new messages."""
+        self._since, payloads = read_bus(connection, self._exchange, self._pattern, self._since)
+        for payload in payloads:
+            try:
+                plain = decrypt_arguments(
+                    json.loads(payload), job_name=self._exchange, tenant_id=0
+                )
+                self.inbox.append(self.amend(json.loads(plain["message"])))
+            except Exception as error:
+                logger.warning("Skipped an unreadable message to %s: %s", self._exchange, error)
+        if payloads:
+            self.wake()
+
+
+class _OnDemand:
+    """A thread that repeats a step. It and its connection exist only while ``work`` has items."""
+
+    def __init__(self, work: Sized, *, listens: bool) -> None:
+        self._work, self._listens = work, listens
+        self._lock = threading.Lock()
+        self._thread: threading.Thread | None = None
+
+    def ensure_running(self) -> None:
+        """Start the thread if it has ended. Call this after adding work."""
+        with self._lock:
+            if self._thread is None or not self._thread.is_alive():
+                self._thread = threading.Thread(target=self._run, name="pgjobs-bus", daemon=True)
+                self._thread.start()
+
+    def _run(self) -> None:
+        from ...worker.outages import Outage  # noqa: PLC0415
+
+        settings, worked_at = bus_settings(), monotonic()
+        alias, options = settings.database, SessionOptions.from_settings(settings)
+        if self._listens and settings.listen_database:
+            alias, options = settings.listen_database, replace(options, keeps_state=True)
+        outage = Outage("Passing on Celery's events and commands failed")
+        with closing(Session(alias, "pgjobs bus", options)) as session:
+            while True:
+                with self._lock:
+                    if self._work:
+                        worked_at = monotonic()
+                    elif monotonic() - worked_at > _LINGER:
+                        self._thread = None
+                        return
+                try:
+                    self._step(session.connection)
+                    outage.end()
+                except psycopg.Error as error:
+                    session.note_error(error)
+                    outage.note(error)
+                    sleep(_POLL_EVERY)
+
+    def _step(self, connection: psycopg.Connection[Any]) -> None:
+        raise NotImplementedError
+
+
+class _Reader(_OnDemand):
+    """Reads for all subscriptions of a process. After an outage, they catch up."""
+
+    def __init__(self, pid: int) -> None:
+        self.subscriptions: set[Subscription] = set()
+        self._listening: psycopg.Connection[Any] | None = None
+        super().__init__(self.subscriptions, listens=True)
+
+    def _step(self, connection: psycopg.Connection[Any]) -> None:
+        if not bus_settings().listen:
+            sleep(_POLL_UNNOTIFIED)
+        elif connection is self._listening:
+            list(connection.notifies(timeout=_POLL_EVERY, stop_after=1))
+        else:
+            connection.execute(f"LISTEN {CHANNEL}")
+            self._listening = connection
+        for subscription in self.subscriptions.copy():
+            subscription.read(connection)
+
+
+class _Writer(_OnDemand):
+    """Writes the backlog of a process in batches, and the rest of it when the process exits."""
+
+    def __init__(self, pid: int) -> None:
+        self.backlog: deque[BusMessage] = deque(maxlen=_BACKLOG)
+        self._writing, self._pid = threading.Lock(), pid
+        super().__init__(self.backlog, listens=False)
+        atexit.register(self._write_rest)
+        # The children of the prefork pool skip atexit.
+        worker_process_shutdown.connect(lambda **kwargs: self._write_rest(), weak=False)
+
+    def _step(self, connection: psycopg.Connection[Any]) -> None:
+        self._write(connection)
+        sleep(_WRITE_EVERY)
+
+    def _write_rest(self) -> None:
+        if self._pid == os.getpid() and (self.backlog or self._writing.locked()):
+            with suppress(Error), _connect() as connection:
+                self._write(connection)
+
+    def _write(self, connection: psycopg.Connection[Any]) -> None:
+        with self._writing:
+            if batch := [self.backlog.popleft() for _ in range(len(self.backlog))]:
+                try:
+                    write_bus(connection, batch)
+                except psycopg.Error as error:
+                    if is_unavailable(error):
+                        self.backlog.extendleft(reversed(batch))
+                    raise
+
+
+# One of each by process id, because threads don't survive a fork.
+_reader: Final = cache(_Reader)
+_writer: Final = cache(_Writer)

@@ -1,0 +1,190 @@
+"""The part of kombu's channel for commands, replies, events and Broadcast tasks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from functools import partial
+from queue import Empty
+from typing import Any, Final
+
+from celery import current_app
+from celery.worker.consumer import Gossip, Mingle
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+from kombu import serialization
+from kombu.transport import virtual
+
+from ..connections import ONE_RETRY, call_blocking, call_retrying, is_in_test
+from ..loading import SCHEME, find_app
+from . import bus, control
+from .options import TransportOptions
+
+#: The replies to commands, by queue. kombu starts to consume them only after it has sent the
+#: command, and on another channel.
+_awaited: Final[dict[str, bus.Subscription]] = {}
+
+Gossip.compatible_transports.add(SCHEME)
+Mingle.compatible_transports.add(SCHEME)
+
+
+class BusChannel(virtual.Channel):  # type: ignore[misc]
+    """Publishes to the bus and consumes from it. Its transport's ``wake`` announces messages."""
+
+    # kombu's JSON carries bytes, so base64 would only make the rows larger.
+    body_encoding = "utf-8"
+
+    def __init__(self, connection: Any, **kwargs: Any) -> None:
+        super().__init__(connection, **kwargs)
+        self._options = TransportOptions.parse(connection.client.transport_options)
+        self._subscriptions: dict[str, bus.Subscription] = {}
+        self._knows_queues = False
+
+    def declare_app_queues(self) -> None:
+        """Declare the app's queues and their bindings, which a broker would remember."""
+        if not self._knows_queues and (app := find_app()) is not None:
+            for queue in list(app.amqp.queues.values()):
+                queue(self).declare()
+            self._knows_queues = True
+
+    def is_bus_exchange(self, exchange: str) -> bool:
+        """Return whether an exchange's messages go to all current receivers, and aren't jobs."""
+        if not exchange:
+            return False
+        if exchange.endswith(".pidbox") or _is_for_events(exchange):
+            return True
+        self.declare_app_queues()
+        return bool(self.state.exchanges.get(exchange, {}).get("type") == "fanout")
+
+    def is_bus_queue(self, queue: str) -> bool:
+        """Return whether a queue is bound to such an exchange."""
+        bindings = list(self.state.queue_bindings(queue))
+        return any(self.is_bus_exchange(binding.exchange) for binding in bindings)
+
+    @property
+    def has_all_replies(self) -> bool:
+        """Whether this channel waits for replies although the tables have given them all."""
+        return any(not one.is_open for one in self._subscriptions.values())
+
+    def basic_publish(
+        self, message: dict[str, Any], exchange: str, routing_key: str, **kwargs: Any
+    ) -> None:
+        """Publish a message to an exchange of the bus."""
+        self._inplace_augment_message(message, exchange, routing_key)
+        # NOTIFY serializes commits, so receivers poll for events.
+        is_event = _is_for_events(exchange)
+        packed = bus.pack(message, exchange, routing_key, is_urgent=not is_event)
+        send = partial(call_blocking, partial(bus.send, packed))
+        if is_event and routing_key == "task.sent":
+            _after_commit(partial(bus.send_soon, packed))
+        elif is_event or "ticket" in message["headers"]:
+            bus.send_soon(packed)
+        elif exchange.endswith(".pidbox"):
+            self._command(self.Message(message, channel=self), send)
+        elif self._options.is_immediate(message["headers"].get("task", "")):
+            send()
+        else:
+            _after_commit(send)
+
+    def _command(self, message: Any, broadcast: Callable[[], None]) -> None:
+        """Answer a command for our own workers, and broadcast it if Celery's are running."""
+        message.accept = {message.content_type}
+        command = message.decode()
+        answer = call_blocking(
+            lambda: call_retrying(lambda: control.carry_out(command), ONE_RETRY)
+        )
+        if (reply_to := command.get("reply_to")) is None:
+            if answer.is_for_celery:
+                broadcast()
+            return
+        replies = bus.Subscription(reply_to["exchange"], re.escape(reply_to["routing_key"]))
+        replies.inbox.extend(self._reply(message, one) for one in answer.replies)
+        if answer.waiting:
+            replies.amend = partial(self._add_waiting, message, answer)
+        if answer.is_for_celery:
+            try:
+                call_blocking(replies.open)
+                broadcast()
+            except BaseException:
+                replies.close()
+                raise
+        _awaited["{routing_key}.{exchange}".format(**reply_to)] = replies
+
+    def _reply(self, command: Any, body: dict[str, Any]) -> dict[str, Any]:
+        serializer = serialization.registry.type_to_name[command.content_type]
+        content_type, encoding, data = serialization.dumps(body, serializer)
+        headers = {"ticket": command.payload["ticket"]}
+        raw: dict[str, Any] = self.prepare_message(data, 0, content_type, encoding, headers)
+        self._inplace_augment_message(raw, **command.payload["reply_to"])
+        return raw
+
+    def _add_waiting(self, command: Any, answer: control.Answer, raw: Any) -> Any:
+        if raw["headers"].get("ticket") != command.payload["ticket"]:
+            return raw
+        reply = self.Message(raw, channel=self, accept=command.accept).decode()
+        return self._reply(command, {node: answer.add_waiting(reply[node]) for node in reply})
+
+    def basic_consume(self, queue: str, *args: Any, **kwargs: Any) -> Any:
+        """Start a consumer. From the bus, it gets the messages that are published from now on."""
+        if self.is_bus_queue(queue) and queue not in self._subscriptions:
+            awaited = _awaited.pop(queue, None)
+            self._subscriptions[queue] = awaited or self._subscribe(queue)
+            self._subscriptions[queue].wake = self.connection.wake
+            self.connection.wake()
+        return super().basic_consume(queue, *args, **kwargs)
+
+    def _subscribe(self, queue: str) -> bus.Subscription:
+        (exchange, key, _), *others = self.state.queue_bindings(queue)
+        if others:
+            raise ImproperlyConfigured(
+                f"The broadcast queue {queue!r} must have only one binding."
+            )
+        # Only a topic exchange has a pattern.
+        _, pattern, _ = self.typeof(exchange).prepare_bind(queue, exchange, key, None)
+        subscription = bus.Subscription(exchange, pattern or "")
+        call_blocking(subscription.open)
+        return subscription
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        """Stop a consumer."""
+        if subscription := self._subscriptions.pop(self._tag_to_queue.get(consumer_tag), None):
+            subscription.close()
+        super().basic_cancel(consumer_tag)
+
+    def deliver_bus(self) -> bool:
+        """Pass one received message to its consumer, and return whether there was one."""
+        for queue, subscription in self._subscriptions.items():
+            if subscription.inbox:
+                self.connection.on_message_ready(self, self._get(queue), queue)
+                return True
+        return False
+
+    # kombu calls these in its virtual transports.
+
+    def _get(self, queue: str, timeout: float | None = None) -> dict[str, Any]:
+        if (subscription := self._subscriptions.get(queue)) is None or not subscription.inbox:
+            raise Empty
+        return subscription.inbox.popleft()
+
+    def _put(self, queue: str, message: dict[str, Any], **kwargs: Any) -> None:
+        """Take back a Broadcast task that was rejected."""
+        if subscription := self._subscriptions.get(queue):
+            subscription.inbox.append(message)
+            subscription.wake()
+
+    def _delete(self, queue: str, exchange: str, *binding: Any, **kwargs: Any) -> None:
+        table = self.get_table(exchange)
+        table[:] = [one for one in table if one != binding]
+
+
+def _is_for_events(exchange: str) -> bool:
+    return bool(exchange == (find_app() or current_app).conf.event_exchange)
+
+
+def _after_commit(send: Callable[[], None]) -> None:
+    """Send like a task: not before the caller's transaction commits, which a test's never does."""
+    connection = connections[bus.bus_settings().database]
+    if not connection.in_atomic_block:
+        send()
+    elif not is_in_test(connection):
+        connection.on_commit(send)

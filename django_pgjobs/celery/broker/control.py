@@ -1,0 +1,257 @@
+"""Remote control of ``pgjobs_worker``: the caller answers Celery's commands from the tables."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Final
+
+from django.db.models import Q, QuerySet
+from django.db.models.functions import Now
+from kombu.matcher import match
+from kombu.utils.functional import maybe_list
+
+from ...conf import get_settings
+from ...definitions.arguments.encryption import stored_arguments
+from ...exceptions import OperationError, PgJobsError
+from ...models import ActiveJob, JobWorker
+from ...models.celery import CeleryRevocation
+from ...producer.options import aware
+from ...shards import ask_each
+from ...states import JobStatus
+from ...store.celery_tasks import REVOCATION_LIFETIME
+from ..loading import find_app, load_app
+from ..messages import STAMP_PREFIX, read_call, task_id_of
+from . import revoking
+
+#: The most tasks that a reply lists from each shard.
+_LISTED_AT_MOST: Final = 1_000
+
+#: The commands that Celery's workers and monitors send by themselves.
+_IGNORED: Final = frozenset({"hello", "heartbeat", "enable_events"})
+
+
+@dataclass(frozen=True, slots=True)
+class _Node:
+    """The workers on one host, which Celery knows as ``celery@host``.
+
+    Waiting tasks belong to no worker, so only the first node reports them.
+    """
+
+    name: str
+    workers: list[JobWorker]
+    is_first: bool
+
+
+@dataclass(slots=True)
+class Answer:
+    """What the tables say to a command.
+
+    Attributes:
+        replies: One for each host with a responsive ``pgjobs_worker`` and no ``celery worker``.
+        is_for_celery: Whether Celery's own workers are running, and need the command too.
+        waiting: The tasks that no worker holds, if the command asks and no reply has them.
+    """
+
+    replies: list[dict[str, Any]]
+    is_for_celery: bool
+    waiting: Any = None
+
+    def add_waiting(self, reply: Any) -> Any:
+        """Add the waiting tasks to the first reply of Celery's workers."""
+        waiting, self.waiting = self.waiting, None
+        if type(waiting) is not type(reply):
+            return reply
+        return reply + waiting if isinstance(reply, list) else waiting | reply
+
+
+def carry_out(command: dict[str, Any]) -> Answer:
+    """Carry out a command, as far as the tables can.
+
+    Raises:
+        OperationError: It needs Celery's worker, and this role can't reach one or only ours run.
+    """
+    method, arguments = command["method"], command.get("arguments") or {}
+    is_allowed = revoking.may_broadcast()
+    workers = _on_all_shards(_read_workers) if is_allowed or "reply_to" in command else []
+    is_for_celery = is_allowed and any(revoking.is_celery_worker(one.worker_id) for one in workers)
+    nodes = _list_nodes(command, workers) if "reply_to" in command else []
+    found = Answer([], is_for_celery)
+    if method in _ACTIONS:
+        done = _ACTIONS[method](**arguments)
+        found.replies = [{node.name: done} for node in nodes]
+    elif method in _QUESTIONS:
+        found.replies = [{node.name: _QUESTIONS[method](node, **arguments)} for node in nodes]
+        if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
+            found.waiting = _QUESTIONS[method](_Node("", [], is_first=True), **arguments)
+    elif method not in _IGNORED and not is_for_celery and (workers or not is_allowed):
+        raise OperationError(
+            f"The command {method!r} needs a running celery worker, and the privileges of the "
+            f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_QUESTIONS])}."
+        )
+    return found
+
+
+def count(queue: str) -> int:
+    """Return how many jobs are ready to run in a queue."""
+    return sum(ask_each(lambda: ActiveJob.objects.pending().of_queue(queue).count()).values())
+
+
+def _on_all_shards(read: Callable[[], Iterable[Any]]) -> list[Any]:
+    return [row for rows in ask_each(lambda: list(read())).values() for row in rows]
+
+
+def _read_workers() -> QuerySet[JobWorker]:
+    since = Now() - get_settings().unresponsive_after
+    workers: QuerySet[JobWorker] = JobWorker.objects.annotate(is_alive=Q(heartbeat_at__gte=since))
+    return workers
+
+
+def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
+    # Celery's worker replies by itself, by default under the same name.
+    taken = {one.hostname for one in workers if revoking.is_celery_worker(one.worker_id)}
+    by_name: defaultdict[str, dict[str, JobWorker]] = defaultdict(dict)
+    for worker in workers:
+        if worker.is_alive and worker.hostname not in taken:
+            by_name[f"celery@{worker.hostname}"][worker.worker_id] = worker
+    wanted, pattern = command.get("destination"), command.get("pattern")
+    names = [
+        name
+        for name in sorted(by_name)
+        if (not wanted or name in wanted)
+        and (not pattern or match(name, pattern, command.get("matcher")))
+    ]
+    return [_Node(name, list(by_name[name].values()), name == names[0]) for name in names]
+
+
+def _revoke(task_id: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
+    ids = [str(one) for one in (task_id if isinstance(task_id, list) else [task_id])]
+    revoking.revoke(find_app(), ids, terminate=terminate)
+    return {"ok": f"tasks {ids} flagged as revoked"}
+
+
+def _revoke_stamped(headers: Any, terminate: bool = False, **ignored: Any) -> dict[str, str]:
+    if isinstance(headers, list):
+        # From the command line.
+        headers = dict(one.split("=", 1) for one in headers)
+    revoking.revoke_stamped(headers, terminate=terminate)
+    suffix = "" if terminate else ", but not terminated"
+    return {"ok": f"headers {headers} flagged as revoked{suffix}"}
+
+
+def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
+    """Return what Celery's ``Request.info`` would."""
+    try:
+        call = read_call(stored_arguments(job, with_files=False))
+    except PgJobsError:
+        call = None
+    is_plain = call is not None and call.args is not None and not safe
+    started: datetime | None = job.locked_at
+    return {
+        "id": task_id_of(job.meta),
+        "name": job.job_name,
+        "type": job.job_name,
+        "args": call and (call.args if is_plain else call.args_repr),
+        "kwargs": call and (call.kwargs if is_plain else call.kwargs_repr),
+        "hostname": node.name,
+        "time_start": started and aware(started).timestamp(),
+        "acknowledged": started is not None and job.max_attempts == 1,
+        "delivery_info": {
+            "exchange": "",
+            "routing_key": job.queue_name,
+            "priority": job.priority,
+            "redelivered": False,
+        },
+        "worker_pid": None,
+    }
+
+
+def _list(jobs: Callable[[], QuerySet[ActiveJob]]) -> list[ActiveJob]:
+    return _on_all_shards(lambda: jobs()[:_LISTED_AT_MOST])
+
+
+def _active(node: _Node, safe: bool | None = False, **ignored: Any) -> list[dict[str, Any]]:
+    ids = [worker.worker_id for worker in node.workers]
+    jobs = _list(
+        lambda: revoking.task_jobs() & ActiveJob.objects.running().filter(locked_by__in=ids)
+    )
+    return [_describe(job, node, safe) for job in jobs]
+
+
+def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[dict[str, Any]]:
+    if not node.is_first:
+        return []
+    jobs = _list(
+        lambda: (revoking.task_jobs() & ActiveJob.objects.waiting()).order_by("scheduled_at")
+    )
+    return [
+        {
+            "eta": aware(job.scheduled_at).isoformat(),
+            # That of the entry in Celery's timer, which is the same for every task.
+            "priority": 6,
+            "request": _describe(job, node, safe),
+        }
+        for job in jobs
+    ]
+
+
+def _query_task(node: _Node, ids: Any, **ignored: Any) -> dict[str | None, Any]:
+    own = {worker.worker_id for worker in node.workers}
+    return {
+        task_id_of(job.meta): [
+            "active" if job.status == JobStatus.RUNNING else "reserved",
+            _describe(job, node, False),
+        ]
+        for job in _list(lambda: revoking.jobs_of(maybe_list(ids)))
+        if (job.locked_by in own if job.locked_by else node.is_first)
+    }
+
+
+def _registered(node: _Node, builtins: bool = False, **ignored: Any) -> list[str]:
+    app = load_app()
+    names = sorted(app.tasks) if app is not None else []
+    return [name for name in names if builtins or not name.startswith("celery.")]
+
+
+def _revoked(node: _Node, **ignored: Any) -> list[str]:
+    revoked = CeleryRevocation.objects.filter(revoked_at__gt=Now() - REVOCATION_LIFETIME)
+    ids = revoked.exclude(key__startswith=STAMP_PREFIX).order_by("-revoked_at")
+    return list(ids.values_list("key", flat=True)[:_LISTED_AT_MOST])
+
+
+def _stats(node: _Node, **ignored: Any) -> dict[str, Any]:
+    first = node.workers[0]
+    return {
+        "pid": first.pid,
+        "uptime": round((first.heartbeat_at - first.started_at).total_seconds()),
+        "total": {},
+        "broker": {"transport": "pgjobs"},
+        "pool": {"max-concurrency": sum(worker.concurrency for worker in node.workers)},
+    }
+
+
+def _active_queues(node: _Node, **ignored: Any) -> list[dict[str, Any]]:
+    names = sorted({name for worker in node.workers for name in worker.queues})
+    return [{"name": name, "routing_key": name, "exchange": {"name": name}} for name in names]
+
+
+_ACTIONS: Final[dict[str, Callable[..., Any]]] = {
+    "revoke": _revoke,
+    "terminate": lambda task_id, **ignored: _revoke(task_id, terminate=True),
+    "revoke_by_stamped_headers": _revoke_stamped,
+}
+
+_QUESTIONS: Final[dict[str, Callable[..., Any]]] = {
+    "ping": lambda node, **ignored: {"ok": "pong"},
+    "active": _active,
+    "active_queues": _active_queues,
+    "query_task": _query_task,
+    "registered": _registered,
+    # A prefetched job counts as running, so it is listed as active.
+    "reserved": lambda node, **ignored: [],
+    "revoked": _revoked,
+    "scheduled": _scheduled,
+    "stats": _stats,
+}

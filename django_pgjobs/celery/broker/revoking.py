@@ -1,0 +1,129 @@
+"""Revoke and purge Celery tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from celery import states
+from django.db import connections, transaction
+from django.db.models import QuerySet
+
+from ... import operations
+from ...conf import get_settings
+from ...exceptions import OperationError
+from ...models import ActiveJob
+from ...shards import ask_each
+from ...states import JobStatus
+from ...store.celery_bus import may_command
+from ...store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
+from ...store.roles import may_cancel
+from .. import internals
+from ..messages import STAMPS, TASK_ID, hash_stamps, task_id_of
+from .bus import bus_settings
+
+#: How many jobs to cancel in one transaction.
+_BATCH: Final = 1_000
+
+#: Ends the worker id of a ``celery worker``.
+CELERY_WORKER_SUFFIX: Final = ":celery"
+
+
+def is_celery_worker(worker_id: str | None) -> bool:
+    """Return whether a worker is Celery's own, which receives commands through the bus."""
+    return (worker_id or "").endswith(CELERY_WORKER_SUFFIX)
+
+
+def may_broadcast() -> bool:
+    """Return whether this database role may send commands to Celery's own workers."""
+    return may_command(connections[bus_settings().database])
+
+
+def task_jobs() -> QuerySet[ActiveJob]:
+    """Return the unfinished jobs of the current shard that are Celery tasks."""
+    return ActiveJob.objects.filter(meta__has_key=TASK_ID)
+
+
+def jobs_of(task_ids: list[str]) -> QuerySet[ActiveJob]:
+    """Return the unfinished jobs of these tasks on the current shard."""
+    ids = find_task_jobs(connections[get_settings().database], task_ids)
+    return ActiveJob.objects.filter(pk__in=ids)
+
+
+def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
+    """Keep tasks from starting, including those that will be sent later."""
+
+    def revoke_here() -> list[str]:
+        _record(task_ids)
+        return _stop(jobs_of(task_ids), terminate=terminate)
+
+    running = {task_id for ids in ask_each(revoke_here).values() for task_id in ids}
+    if app is None or not internals.stores_results(app.backend):
+        return
+    for task_id in set(task_ids) - running:
+        # A task without a job would otherwise look pending until it is sent, which may be never.
+        if app.backend.get_state(task_id) in {states.PENDING, states.RETRY}:
+            app.backend.mark_as_revoked(task_id, reason="revoked")
+
+
+def revoke_stamped(stamps: Mapping[str, Any], *, terminate: bool) -> None:
+    """Like ``revoke``, for the tasks that have any of these stamps."""
+    hashes = hash_stamps(stamps)
+
+    def revoke_here() -> None:
+        _record(hashes)
+        for one in hashes:
+            _stop(task_jobs().filter(meta__contains={STAMPS: [one]}), terminate=terminate)
+
+    ask_each(revoke_here)
+
+
+def _record(keys: list[str]) -> None:
+    connection = connections[get_settings().database]
+    revoke_tasks(connection, keys)
+    # Each call can delete more than it adds, so the table needs no other upkeep.
+    prune_revocations(connection, limit=len(keys) + _BATCH)
+
+
+def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
+    """Cancel the jobs that wait. Kill those that are running, or return their task ids.
+
+    Raises:
+        OperationError: One is running, and this database role may not kill it.
+    """
+    # With any other role, the worker that claims a job finds the revocation and cancels it.
+    if is_operator := may_cancel(connections[get_settings().database]):
+        _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
+    running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
+    if terminate:
+        ours = [job_id for job_id, _ in running]
+        if ours and may_broadcast():
+            # Celery's worker gets the command, and sends the signal that the caller has chosen.
+            holders = jobs.filter(pk__in=ours).values_list("id", "locked_by")
+            ours = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
+        if ours and not is_operator:
+            raise OperationError(
+                f"This database role can't terminate the running job {ours[0]}. Omit "
+                "terminate=True, or use a role with the privileges of pgjobs_roles --admin."
+            )
+        for job_id in ours:
+            operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
+    return [task_id for _, meta in running if (task_id := task_id_of(meta))]
+
+
+def purge(queue: str) -> int:
+    """Cancel a queue's tasks that are ready to run, and return their number."""
+    jobs = task_jobs().filter(status=JobStatus.PENDING, queue_name=queue)
+    return sum(ask_each(lambda: _cancel(jobs.all(), "The queue was purged.")).values())
+
+
+def _cancel(jobs: QuerySet[ActiveJob], reason: str) -> int:
+    """Cancel jobs under a lock, because cancelling one that was just claimed would kill it."""
+    count = 0
+    while True:
+        with transaction.atomic(using=get_settings().database):
+            locked = jobs.select_for_update(skip_locked=True).values_list("id", flat=True)
+            if ids := list(locked[:_BATCH]):
+                count += len(operations.cancel(ids, reason=reason).cancelled)
+        if len(ids) < _BATCH:
+            return count

@@ -1,0 +1,226 @@
+"""Turn a Celery message into a job. messages.py describes the stored form."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache, partial
+from time import monotonic, sleep
+from typing import Any, Final
+
+import psycopg
+from celery import current_app
+from django.db import Error, ProgrammingError, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+from kombu.utils import json
+from psycopg.pq import TransactionStatus
+
+from ...conf import get_settings, get_shards
+from ...definitions.attempts.context import running_job
+from ...definitions.attempts.persistence import is_in_transaction
+from ...definitions.definition import JobDefinition
+from ...exceptions import EnqueueError
+from ...producer.enqueueing import enqueue_one, new_job
+from ...producer.options import EnqueueOptions, current_tenant
+from ...shards import shard_for
+from ...store.celery_tasks import find_sent_task
+from ...store.enqueue import NewJob
+from ...store.outages import failed_to_connect, is_unavailable
+from ...store.roles import read_tenant_setting, set_tenant_setting
+from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test, without_connecting
+from ..messages import STAMPS, TASK_ID, stamps_of
+from . import waiting
+from .options import TransportOptions
+
+#: Celery counts a task's retries itself. These attempts are only for workers that are lost.
+MAX_ATTEMPTS: Final = 10
+
+#: Seconds that the server gets to commit a statement whose connection was lost.
+_COMMIT_WITHIN: Final = 0.2
+
+#: How far the clock of a new primary may be ahead of the old one's.
+_CLOCK_SKEW: Final = timedelta(minutes=1)
+
+_MIGRATE_FIRST: Final = (
+    "Run 'manage.py migrate django_pgjobs' before sending a task. If a migration sends it, then "
+    "add the newest migration of django_pgjobs to its dependencies, for new and test databases."
+)
+
+
+class TaskDefinition(JobDefinition):
+    """The definition of a job that stands for a Celery task."""
+
+    __slots__ = ()
+
+    is_foreign = True
+
+
+@dataclass(frozen=True, slots=True)
+class Outgoing:
+    """A message as kombu has prepared it, on its way to a queue."""
+
+    queue: str
+    message: dict[str, Any]
+    options: TransportOptions
+
+    @property
+    def headers(self) -> dict[str, Any]:
+        """The message's headers."""
+        headers: dict[str, Any] = self.message["headers"]
+        return headers
+
+    @property
+    def priority(self) -> Any:
+        """The priority as the sender gave it."""
+        return self.message["properties"].get("priority") or 0
+
+    @property
+    def eta(self) -> datetime | None:
+        """When the task is due, or None for now."""
+        return time_in(self.headers, "eta")
+
+    def to_job(self, *, tenant: int | None = None, claims: int = 0) -> NewJob:
+        """Return the job's row. ``claims`` counts those of the job that it continues.
+
+        Raises:
+            InvalidOption, InvalidPayload: as for any enqueue.
+        """
+        headers = self.headers
+        options = EnqueueOptions().changed(
+            queue=self.queue,
+            at=self.eta,
+            priority=self.options.job_priority(self.priority),
+            tenant=_choose_tenant() if tenant is None else tenant,
+        )
+        meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
+        if stamps := stamps_of(headers):
+            meta[STAMPS] = stamps
+        return new_job(_definition_for(headers["task"]), options, self._pack(claims), meta)
+
+    def _pack(self, claims: int) -> dict[str, Any]:
+        envelope = {**self.message, "queue": self.queue, "claims": claims}
+        body = envelope.pop("body")
+        is_json = envelope["content-type"] == "application/json"
+        envelope["is_text"] = is_json and "compression" not in self.headers
+        if isinstance(body, str):
+            body = body.encode()
+        text = body.decode() if envelope["is_text"] else base64.b64encode(body).decode()
+        return {"envelope": json.dumps(envelope), "body": text}
+
+    def send(self) -> None:
+        """Enqueue the job, in the caller's transaction unless the task has opted out."""
+        job = self.to_job()
+        alias = shard_for(tenant=job.tenant_id, queue=job.queue)
+        if self.options.is_immediate(job.job_name) and _is_in_transaction():
+            tenant = _tenant_setting(alias, job)
+            call_in_thread(
+                lambda: self._send_once(alias, job, partial(_enqueue_as, tenant, alias))
+            )
+            return
+        self._send_once(alias, job, enqueue_one)
+        waiting.note_sent(connections[alias], str(self.headers["id"]))
+
+    def _send_once(self, alias: str, job: NewJob, enqueue: Callable[[NewJob], object]) -> None:
+        """Retry an enqueue during an outage, unless it turns out to have been committed."""
+        started = monotonic()
+        doubt: Error | None = None
+
+        def send() -> None:
+            nonlocal doubt
+            # Tracing calls the project's span processors.
+            with nullcontext() if get_settings().tracing else without_connecting(alias):
+                _check_connected(connections[alias])
+                if doubt is not None and self._was_sent(alias, job, started, doubt):
+                    return
+                try:
+                    enqueue(job)
+                except Error as error:
+                    if is_unavailable(error) and not failed_to_connect(error):
+                        doubt = error
+                    elif isinstance(error.__cause__, psycopg.errors.UndefinedTable):
+                        error.add_note(_MIGRATE_FIRST)
+                    raise
+
+        conf = current_app.conf
+        call_retrying(
+            send, conf.task_publish_retry_policy if conf.task_publish_retry else ONE_RETRY
+        )
+
+    def _was_sent(self, alias: str, job: NewJob, started: float, doubt: Error) -> bool:
+        sleep(_COMMIT_WITHIN)
+        running = running_job()
+        try:
+            return find_sent_task(
+                connections[alias],
+                str(self.headers["id"]),
+                job,
+                after_id=running.id if running and running.database == alias else 0,
+                within=timedelta(seconds=monotonic() - started) + _CLOCK_SKEW,
+            )
+        except ProgrammingError:
+            # The producer role may not read the history, so the caller has to decide.
+            raise doubt from doubt.__cause__
+
+
+def time_in(headers: dict[str, Any], name: str) -> datetime | None:
+    """Return the time in a header, if there is one. Celery reads a naive time as UTC."""
+    if not (text := headers.get(name)):
+        return None
+    time = datetime.fromisoformat(text)
+    return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def _check_connected(connection: BaseDatabaseWrapper) -> None:
+    """Raise if the server has closed an idle connection. This costs no round trip."""
+    if connection.connection is not None and not is_in_transaction(connection):
+        with connection.wrap_database_errors:
+            # The first read may only get the server's last message.
+            connection.connection.pgconn.consume_input()
+            connection.connection.pgconn.consume_input()
+
+
+def _tenant_setting(alias: str, job: NewJob) -> str:
+    """Return the caller's tenant for row-level security, or the job's if it can't be read.
+
+    An error report is often sent from a transaction that has failed, and runs no more queries.
+    """
+    # Not Django's wrapper, which refuses queries as soon as an exception has left a block.
+    if (connection := connections[alias].connection) is None:
+        return ""
+    if connection.info.transaction_status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}:
+        with suppress(psycopg.Error):
+            return read_tenant_setting(connection)
+    return str(job.tenant_id)
+
+
+def _enqueue_as(tenant: str, alias: str, job: NewJob) -> None:
+    with transaction.atomic(using=alias):
+        if tenant:
+            set_tenant_setting(connections[alias], tenant)
+        enqueue_one(job)
+
+
+def _is_in_transaction() -> bool:
+    """Return whether a rollback could undo an enqueue. What a test sends must stay in the test."""
+    in_use = [connections[alias] for alias in {*get_shards(), "default"}]
+    is_open = any(map(is_in_transaction, in_use))
+    return is_open and not any(map(is_in_test, in_use))
+
+
+def _choose_tenant() -> int:
+    """Return the current tenant, or else the running job's: a chain can't name its tenant."""
+    running = running_job()
+    return current_tenant(get_settings().current_tenant) or (running.tenant_id if running else 0)
+
+
+def _not_here(*, envelope: str, body: str) -> None:
+    raise EnqueueError("This definition is only for sending a task.")
+
+
+# A producer needs only the name, so send_task() works without the task's code.
+@lru_cache(maxsize=4096)
+def _definition_for(name: str) -> TaskDefinition:
+    return TaskDefinition(name=name, function=_not_here, max_attempts=MAX_ATTEMPTS)

@@ -1,0 +1,186 @@
+"""System checks of a Celery app that sends its tasks through our transport."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from django.core.checks import CheckMessage, Error, Warning
+from django.core.exceptions import ImproperlyConfigured
+
+from ...conf import get_settings
+from ...definitions.definition import queue_problems
+from ...definitions.pools import THREADS
+from ...definitions.registry import registry
+from ...exceptions import InvalidHandler
+from ..broker.options import PRIORITY_ADVICE, TransportOptions
+from ..loading import find_app, is_transport_in_settings, load_app, uses_transport
+
+#: The oldest and the newest version of Celery that the tests have run with.
+_VERSIONS: Final = (5, 5), (5, 7)
+
+#: The most tasks that a message names.
+_NAMED: Final = 5
+
+
+def list_problems() -> list[CheckMessage]:
+    """Return what can't work, or works differently. Empty unless the transport is in use."""
+    is_wanted = is_transport_in_settings()
+    try:
+        app = find_app()
+        if app is not None and (is_wanted := uses_transport(app)):
+            load_app()
+    except Exception as error:
+        message = f"The Celery app or its tasks cannot be imported: {error!r}"
+        return [Error(message, id="pgjobs.E040")] if is_wanted else []
+    if not is_wanted:
+        return []
+    if app is None:
+        hint = "Set PGJOBS['CELERY_APP'] to its dotted path."
+        return [Error("No Celery app that uses the transport was found.", hint, id="pgjobs.E040")]
+    return [
+        *(Error(message, hint, id="pgjobs.E041") for message, hint in _unusable_settings(app)),
+        *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(app)),
+        *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
+        *_traps(app),
+    ]
+
+
+def list_worker_problems(app: Any) -> list[CheckMessage]:
+    """Return what pgjobs_worker does differently. It logs these: other sites don't need them."""
+    advice = "Run these tasks with celery worker, and leave their queues out of --queues."
+    return [
+        *(Warning(message, hint, id="pgjobs.W040") for message, hint in _rate_limits(app)),
+        *(Warning(f"In pgjobs_worker, {gap}.", advice, id="pgjobs.W041") for gap in _gaps(app)),
+    ]
+
+
+def _traps(app: Any) -> Iterator[CheckMessage]:
+    from . import traps  # noqa: PLC0415
+    from .differences import EXPLANATIONS  # noqa: PLC0415
+
+    conf = app.conf
+    if conf.task_always_eager and not conf.broker_url:
+        message = "task_always_eager is on, so no task reaches the queue."
+        yield Warning(message, EXPLANATIONS["eager"], id="pgjobs.W043")
+    # E041 reports invalid options.
+    with suppress(ImproperlyConfigured):
+        options = TransportOptions.parse(conf.broker_transport_options)
+        locking = (task.name for task in app.tasks.values() if traps.find_locking_class(task))
+        if names := [name for name in locking if not options.is_immediate(name)]:
+            message = f"These tasks seem to take a lock in apply_async(): {_list(names)}."
+            yield Warning(message, EXPLANATIONS["lock"], id="pgjobs.W044")
+    if "redis" not in str(conf.broker_url).partition("://")[0]:
+        for name in traps.list_missing_urls(app):
+            yield Warning(f"{name} is not set.", EXPLANATIONS["broker_url"], id="pgjobs.W045")
+
+
+def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
+    conf = app.conf
+    if conf.task_protocol == 1:
+        yield "The transport cannot send tasks with task_protocol = 1.", "Remove that setting."
+    if str(conf.result_backend).startswith(("rpc", "amqp")):
+        hint = "Set result_backend to 'django_pgjobs.celery:ResultBackend'."
+        yield "The rpc:// result backend needs a broker.", hint
+    scheme, is_url, _ = str(conf.broker_write_url).partition("://")
+    if is_url and "+" in scheme:
+        message = f"A broker URL that starts with {scheme}:// overrides broker_transport."
+        yield message, "Remove broker_url, and the environment variable CELERY_BROKER_URL."
+    if get_settings().celery_queues:
+        message = "PGJOBS['CELERY_QUEUES'] sends jobs to a broker, but its Celery app has none."
+        yield message, "Remove that setting."
+    yield from _unusable_queues(app)
+    try:
+        options = TransportOptions.parse(conf.broker_transport_options)
+    except ImproperlyConfigured as error:
+        yield str(error), ""
+        return
+    is_used = any(task.priority for task in app.tasks.values()) or conf.task_default_priority
+    if options.priorities is None and (
+        is_used or any(one.get("priority") for one in _routes(app))
+    ):
+        yield "Tasks have priorities, whose order depends on the broker.", PRIORITY_ADVICE
+
+
+def _unusable_queues(app: Any) -> Iterator[tuple[str, str]]:
+    names = [getattr(task, "queue", None) for task in app.tasks.values()]
+    names += [route.get("queue") for route in _routes(app)]
+    for queue in list(app.amqp.queues.values()):
+        kind = "direct" if queue.exchange is None else queue.exchange.type
+        if kind in {"direct", "topic"}:
+            names.append(queue.name)
+        elif kind != "fanout":
+            yield f"The queue {queue.name!r} has a {kind} exchange.", "Use a direct or topic one."
+    for name in sorted({name for name in names if isinstance(name, str)}):
+        for problem in queue_problems(name):
+            yield f"A Celery queue has an invalid name: {problem}", "Rename it."
+
+
+def _routes(app: Any) -> Iterator[Mapping[str, Any]]:
+    """Yield the options of the routes in ``task_routes`` that aren't computed by a function."""
+    routers = app.conf.task_routes
+    for router in routers if isinstance(routers, list | tuple) else [routers]:
+        pairs = router.items() if isinstance(router, Mapping) else router
+        for pair in pairs if isinstance(router, Mapping | list | tuple) else ():
+            match pair:
+                case (_, str(queue)):
+                    yield {"queue": queue}
+                case (_, Mapping() as options):
+                    yield options
+
+
+def _unusable_tasks(app: Any) -> Iterator[tuple[str, str]]:
+    # It imports Celery.
+    from ..running.definitions import definition_of  # noqa: PLC0415
+
+    for name, task in sorted(app.tasks.items()):
+        if (known := registry.find(name)) is not None and not known.is_foreign:
+            hint = "Give the job another name with @job(name=…), or delete the task."
+            yield f"{name!r} is the name of both a Celery task and a job.", hint
+        try:
+            definition_of(task)
+        except InvalidHandler as error:
+            yield f"The Celery task {name!r} cannot run as a job: {error}", ""
+
+
+def _rate_limits(app: Any) -> Iterator[tuple[str, str]]:
+    names = [name for name, task in app.tasks.items() if task.rate_limit]
+    if names and not app.conf.worker_disable_rate_limits:
+        yield (
+            f"rate_limit now applies to all workers together, not to each: {_list(names)}.",
+            "Multiply it by your number of Celery workers to keep the rate. Then add this id to "
+            "SILENCED_SYSTEM_CHECKS.",
+        )
+
+
+def _gaps(app: Any) -> Iterator[str]:
+    from ..running.definitions import pool_of  # noqa: PLC0415
+    from .traps import list_worker_gaps  # noqa: PLC0415
+
+    conf = app.conf
+    yield from list_worker_gaps(app)
+    if conf.worker_send_task_events or conf.task_send_sent_event:
+        yield "events are not sent, so Flower shows nothing"
+    if pool_of(app) == THREADS:
+        limited = [
+            name for name, one in app.tasks.items() if one.time_limit or one.soft_time_limit
+        ]
+        if conf.task_time_limit or conf.task_soft_time_limit:
+            limited = [name for name in app.tasks if not name.startswith("celery.")]
+        if limited:
+            yield f"time limits need worker_pool = 'prefork': {_list(limited)}"
+
+
+def _untested_version() -> Iterator[tuple[str, str]]:
+    from celery import VERSION  # noqa: PLC0415
+
+    oldest, newest = _VERSIONS
+    if not oldest <= tuple(VERSION[:2]) <= newest:
+        hint = "Install a version from {}.{} to {}.{}.".format(*oldest, *newest)
+        yield "The transport has not been tested with Celery {}.{}.".format(*VERSION), hint
+
+
+def _list(names: list[str]) -> str:
+    more = f" and {len(names) - _NAMED} more" if len(names) > _NAMED else ""
+    return ", ".join(sorted(names)[:_NAMED]) + more

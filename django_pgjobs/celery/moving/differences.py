@@ -1,0 +1,155 @@
+"""What behaves differently when an app's Celery tasks run as jobs. No broker is contacted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from django.conf import settings
+
+from ...conf import get_settings
+from ...definitions.definition import queue_problems
+from ...definitions.pools import THREADS
+from ...definitions.registry import registry
+from ...exceptions import InvalidHandler
+from .. import internals
+from ..broker.options import PRIORITY_ADVICE, TransportOptions
+from ..broker.sending import MAX_ATTEMPTS
+from ..running.definitions import definition_of, pool_of
+from . import traps
+
+#: What each kind of difference means, and what to do about it.
+EXPLANATIONS: Final = {
+    "unsupported": "This doesn't work without a broker, or not as a job. Change it first.",
+    "transaction": "delay() joins the open transaction, and a rollback discards the task. To "
+    "send it regardless, list it in broker_transport_options['immediate_tasks'].",
+    "lock": "If the task's class takes a lock when it is sent, a rollback discards the task but "
+    "not the lock. List the task in broker_transport_options['immediate_tasks'].",
+    "eager": "Tasks run in the caller while task_always_eager is on. Make sure that your settings "
+    "don't turn it on because the broker's URL is empty.",
+    "broker_url": "An add-on finds Redis by the broker's URL, unless it has its own. Set that.",
+    "worker": "This applies only to pgjobs_worker. Run celery worker to keep today's behavior.",
+    "rate_limit": "With pgjobs_worker, it applies to all workers together. To keep today's rate, "
+    "multiply it by the number of your Celery workers.",
+    "redelivery": "If its child process or worker is killed, the task runs again, up to "
+    f"{MAX_ATTEMPTS} times in all, even without reject_on_worker_lost.",
+    "shutdown": "A stopping pgjobs_worker waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
+    "Celery waits indefinitely. Set it above the run time of your longest task.",
+    "throws": "An expected exception makes the job dead, which pgjobs_health and alerts report. "
+    "To avoid that, catch it in the task.",
+    "time_limit": "pgjobs_worker has no time limits in threads. Use worker_pool = 'prefork'.",
+    "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
+    "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
+    "search them. Use the JSON serializer without compression.",
+    "pool": "pgjobs_worker has threads instead of greenlets. Set their number with --concurrency.",
+    "events": "pgjobs_worker sends no events. Run celery worker for Flower and exporters.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A key of EXPLANATIONS, and the option or value that causes it."""
+
+    kind: str
+    cause: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskReport:
+    """The differences of one task. ``queue`` is None if it depends on the arguments."""
+
+    name: str
+    queue: str | None
+    differences: list[Difference]
+
+
+def compare_tasks(app: Any) -> list[TaskReport]:
+    """Return a report for each of an app's own tasks. Raises ImproperlyConfigured."""
+    options = TransportOptions.parse(app.conf.broker_transport_options)
+    reports = []
+    for name in sorted(name for name in app.tasks if not name.startswith("celery.")):
+        task, queue = app.tasks[name], _queue_of(app.tasks[name])
+        obstacles = [Difference("unsupported", cause) for cause in _obstacles_of(task, queue)]
+        reports.append(TaskReport(name, queue, [*obstacles, *_compare_task(task, options)]))
+    return reports
+
+
+def _queue_of(task: Any) -> str | None:
+    try:
+        return internals.queue_of(task)
+    except Exception:
+        # A project's router may need the arguments of a call.
+        return None
+
+
+def _obstacles_of(task: Any, queue: str | None) -> Iterator[str]:
+    try:
+        definition_of(task)
+    except InvalidHandler as error:
+        yield str(error)
+    if (known := registry.find(task.name)) is not None and not known.is_foreign:
+        yield "a job has the same name"
+    if queue is not None and queue_problems(queue):
+        yield f"the queue name {queue!r}"
+
+
+def _compare_task(task: Any, options: TransportOptions) -> Iterator[Difference]:
+    conf = task.app.conf
+    if not options.is_immediate(task.name):
+        yield Difference("transaction")
+        if base := traps.find_locking_class(task):
+            yield Difference("lock", base)
+    if task.rate_limit and not conf.worker_disable_rate_limits:
+        yield Difference("rate_limit", str(task.rate_limit))
+    if task.acks_late:
+        yield Difference("redelivery", "acks_late")
+    if task.throws:
+        yield Difference("throws")
+    yield from _compare_time_limit(task)
+    if task.priority and options.priorities is None:
+        yield Difference("priority", str(task.priority))
+    compression = getattr(task, "compression", None) or conf.task_compression
+    if compression or task.serializer != "json":
+        yield Difference("opaque_arguments", str(compression or task.serializer))
+
+
+def _compare_time_limit(task: Any) -> Iterator[Difference]:
+    conf = task.app.conf
+    hard = task.time_limit or conf.task_time_limit
+    if limit := hard or task.soft_time_limit or conf.task_soft_time_limit:
+        if pool_of(task.app) == THREADS:
+            yield Difference("time_limit", f"{limit} s")
+        if float(limit) > get_settings().shutdown_timeout.total_seconds():
+            yield Difference("shutdown", f"may run for {limit} s")
+
+
+def compare_app(app: Any) -> Iterator[Difference]:
+    """Yield the differences that come from an app's settings, and apply to all its tasks."""
+    conf = app.conf
+    yield from (Difference("unsupported", cause) for cause in _unsupported_settings(app))
+    yield Difference("shutdown", f"{get_settings().shutdown_timeout.total_seconds():g} s")
+    is_redis = str(conf.broker_url).startswith(("redis", "sentinel"))
+    if is_redis and TransportOptions.parse(conf.broker_transport_options).priorities is None:
+        yield Difference("priority", "Redis")
+    if conf.worker_pool in {"gevent", "eventlet"}:
+        yield Difference("pool", conf.worker_pool)
+    if conf.worker_send_task_events or conf.task_send_sent_event:
+        yield Difference("events")
+    # While there is a broker, a setting that depends on its URL is still off.
+    if conf.task_always_eager or hasattr(settings, "CELERY_TASK_ALWAYS_EAGER"):
+        yield Difference("eager")
+    yield from (Difference("broker_url", name) for name in traps.list_missing_urls(app))
+    yield from (Difference("worker", gap) for gap in traps.list_worker_gaps(app))
+    yield Difference("worker", "revoke() ignores signal=")
+
+
+def _unsupported_settings(app: Any) -> Iterator[str]:
+    conf = app.conf
+    if str(conf.result_backend).startswith("rpc"):
+        yield "the rpc:// result backend"
+    if conf.task_protocol == 1:
+        yield "task_protocol = 1"
+    for queue in app.amqp.queues.values():
+        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic", "fanout"}:
+            yield f"the {queue.exchange.type} exchange {queue.exchange.name!r}"

@@ -1,0 +1,270 @@
+"""Import periodic tasks from django-celery-beat, an optional app whose rows are untyped here."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from django.apps import apps
+from django.db import transaction
+from django.db.models.functions import Now
+from django.utils.module_loading import import_string
+
+from ...administration.operations.schedules import pause_schedule, put_schedule
+from ...conf import get_shards
+from ...definitions.definition import JobDefinition
+from ...definitions.registry import registry
+from ...definitions.schedules.fields import CronError
+from ...definitions.schedules.intervals import Interval
+from ...definitions.schedules.timetables import read_timetable
+from ...exceptions import EnqueueError, InvalidSchedule, OperationError
+from ...models import CronSchedule
+from ...parsing import short_repr
+from ...producer.jobs import JobRequest
+from ...producer.options import EnqueueOptions
+from .calls import naive_as_utc
+from .expressions import expression_of
+
+#: Celery beat adds this task itself, to delete old results.
+_CLEANUP: Final = "celery.backend_cleanup"
+
+_SECOND: Final = timedelta(seconds=1)
+
+
+@dataclass(frozen=True, slots=True)
+class ImportedTask:
+    """The result of importing one periodic task.
+
+    Attributes:
+        name: The periodic task's name.
+        is_taken: False if the task was skipped, and so is left to Celery beat.
+        text: What was created, or why the task was skipped.
+    """
+
+    name: str
+    is_taken: bool
+    text: str
+
+
+def import_periodic_tasks(
+    *, reverse_priorities: bool = False, dry_run: bool = False
+) -> list[ImportedTask]:
+    """Convert periodic tasks to schedules and jobs, and disable them, in one transaction.
+
+    Tasks that can't be converted are left unchanged, for Celery beat to run.
+
+    Args:
+        reverse_priorities: Use this if the broker was Redis, where priority 0 runs first.
+        dry_run: Roll back at the end.
+
+    Raises:
+        LookupError: django_celery_beat is not installed.
+    """
+    tasks = _model("PeriodicTask").objects
+    sign = -1 if reverse_priorities else 1
+    with ExitStack() as stack:
+        aliases = {*get_shards(), tasks.db}
+        for alias in aliases:
+            stack.enter_context(transaction.atomic(using=alias))
+        # Without select_related, a schedule that can't be loaded affects only its own tasks.
+        rows = tasks.select_for_update()
+        imported = [_import(row, sign) for row in rows.order_by("name")]
+        taken = [task.name for task in imported if task.is_taken]
+        tasks.filter(name__in=taken).update(enabled=False)
+        if taken:
+            # Celery beat watches this table to detect changes.
+            _model("PeriodicTasks").update_changed()
+        if dry_run:
+            for alias in aliases:
+                transaction.set_rollback(True, using=alias)
+    return imported
+
+
+def _model(name: str) -> Any:
+    return apps.get_model("django_celery_beat", name)
+
+
+def _import(row: Any, sign: int) -> ImportedTask:
+    try:
+        return ImportedTask(row.name, True, _take(row, sign))
+    except (EnqueueError, InvalidSchedule, OperationError) as reason:
+        return ImportedTask(row.name, False, str(reason))
+
+
+def _take(row: Any, sign: int) -> str:
+    """Create a schedule or a job from a periodic task and describe it, or raise the reason."""
+    if row.task == _CLEANUP:
+        raise OperationError("It is not needed: the maintenance process deletes old jobs.")
+    is_once = row.one_off or _is_clocked(row)
+    if is_once and (row.total_run_count or not row.enabled):
+        raise OperationError("It is a one-off task that has already run or is disabled.")
+    if row.expires is not None and naive_as_utc(row.expires) <= datetime.now(UTC):
+        raise OperationError(f"It expired at {row.expires:%Y-%m-%d %H:%M %Z}.")
+    _check_delivery(row)
+    definition = _find_job(row.task)
+    arguments = definition.bind(_read(row, "args", list), _read(row, "kwargs", dict))
+    options = {
+        "queue": row.queue or None,
+        "priority": None if row.priority is None else sign * row.priority,
+        # To beat, 0 seconds means never.
+        "expires": timedelta(seconds=row.expire_seconds) if row.expire_seconds else None,
+    }
+    if is_once:
+        return _enqueue(row, definition, arguments, options)
+    return _schedule(row, definition, arguments, options)
+
+
+def _check_delivery(row: Any) -> None:
+    """Reject the message options that a job would lose."""
+    if headers := _read(row, "headers", dict):
+        raise OperationError(
+            f"It has headers ({', '.join(headers)}), which the job would not get. Pass them as "
+            "arguments instead."
+        )
+    for column in ("exchange", "routing_key"):
+        if (value := getattr(row, column)) and value != row.queue:
+            raise OperationError(
+                f"Its {column} is {value!r}, but jobs are routed only by queue. Set its queue, "
+                f"and clear its {column}."
+            )
+
+
+def _enqueue(
+    row: Any, definition: JobDefinition, arguments: Mapping[str, Any], options: dict[str, Any]
+) -> str:
+    start = naive_as_utc(row.start_time)
+    if _is_clocked(row):
+        at = max(filter(None, (naive_as_utc(row.clocked.clocked_time), start)))
+    elif start is not None and start <= datetime.now(UTC) and row.last_run_at is None:
+        at = start
+    else:
+        at = _next_run(row)
+    expires = naive_as_utc(row.expires)
+    if expires is not None and expires <= at:
+        raise OperationError(f"It expires before it is due, at {expires:%Y-%m-%d %H:%M %Z}.")
+    # Beat sends an overdue task at once, and counts expire_seconds from then.
+    at = max(at, datetime.now(UTC))
+    request: JobRequest[...] = JobRequest(definition, EnqueueOptions()).using(
+        **{**options, "expires": expires or options["expires"]}, at=at
+    )
+    job = request.enqueue(**arguments)
+    return f"job {job.id}, {definition.name} at {at:%Y-%m-%d %H:%M:%S %Z}"
+
+
+def _schedule(
+    row: Any, definition: JobDefinition, arguments: Mapping[str, Any], options: dict[str, Any]
+) -> str:
+    start, now = naive_as_utc(row.start_time), datetime.now(UTC)
+    if start is not None and start > now and row.interval_id is None:
+        raise InvalidSchedule(
+            f"It starts at {start:%Y-%m-%d %H:%M %Z}, but cron schedules start immediately. "
+            "Import it after that time."
+        )
+    if row.expires is not None:
+        raise InvalidSchedule(
+            f"It expires at {row.expires:%Y-%m-%d %H:%M %Z}, but schedules have no end date. "
+            "Remove the expiry, and pause the schedule at that time instead."
+        )
+    schedules = CronSchedule.objects.filter(name=row.name, tenant_id=0)
+    if any(schedules.using(alias).exists() for alias in get_shards()):
+        raise OperationError(
+            "A schedule with this name already exists. Delete or disable one of the two."
+        )
+    expression, zone = _timing(row)
+    made = put_schedule(
+        None,
+        definition.name,
+        name=row.name,
+        arguments=arguments,
+        cron=expression,
+        timezone=zone,
+        **options,
+    )
+    text = f"schedule, {definition.name} at {expression} ({zone})"
+    if not row.enabled:
+        pause_schedule(None, made.pk)
+        return f"{text}, paused"
+    before_due = _next_run(row) - _SECOND
+    if before_due > datetime.now(UTC):
+        return text
+    # It came due while beat was stopped. Beat would run it once, and so does catch_up="skip".
+    schedules.using(made._state.db).update(active_since=before_due, next_run_at=Now())
+    return f"{text}, due now"
+
+
+def _is_clocked(row: Any) -> bool:
+    # Of several schedules, beat uses the first of these.
+    return bool(row.clocked_id and not (row.interval_id or row.crontab_id or row.solar_id))
+
+
+def _next_run(row: Any) -> datetime:
+    """Return when beat would next find the task due. That may be in the past."""
+    start = naive_as_utc(row.start_time)
+    last: datetime = naive_as_utc(row.last_run_at or row.date_changed or datetime.now(UTC))
+    if row.interval_id is None:
+        is_first = start is not None and (row.last_run_at is None or last < start)
+        after = start - timedelta(microseconds=1) if is_first else last
+        return read_timetable(*_timing(row)).next(after).at
+    if start is not None and row.last_run_at is None:
+        last, every = start, timedelta(0)
+    else:
+        every = _interval_of(row).every
+    return max(last + every, start or last).astimezone(UTC)
+
+
+def _timing(row: Any) -> tuple[str, str]:
+    """Return a periodic task's cron expression or interval, and its time zone."""
+    if row.interval_id is not None:
+        return str(_interval_of(row, _next_run(row))), "UTC"
+    if row.crontab_id is not None:
+        try:
+            crontab = row.crontab.schedule
+        except Exception as error:
+            # Celery's parser and the time zone field raise unrelated types.
+            raise InvalidSchedule(f"Beat can't read its crontab either: {error}") from None
+        return expression_of(crontab), str(crontab.tz)
+    if row.solar_id is not None:
+        raise InvalidSchedule(
+            f"Solar schedules ({row.solar}) are not supported. Have a daily job compute the time "
+            "and enqueue this job with using(at=…)."
+        )
+    raise InvalidSchedule("It has no schedule.")
+
+
+def _interval_of(row: Any, start_at: datetime | None = None) -> Interval:
+    interval = row.interval
+    try:
+        return Interval(timedelta(**{interval.period: interval.every}), start_at)
+    except (CronError, OverflowError, TypeError) as error:
+        problem = f"Its interval of {interval.every} {interval.period} is invalid: {error}"
+        raise InvalidSchedule(problem) from None
+
+
+def _find_job(task: str) -> JobDefinition:
+    """Return the job named like a task, or with ``.jobs.`` in place of ``.tasks.``."""
+    moved = task.replace(".tasks.", ".jobs.")
+    for name in (task, moved):
+        if (definition := registry.find(name)) is not None and not definition.is_foreign:
+            return definition
+    if registry.find(task) is not None:
+        raise OperationError(f"{task} is a Celery task. Rewrite it as a job, or leave it to beat.")
+    names = " or ".join(dict.fromkeys((task, moved)))
+    raise OperationError(f"No job is named {names}. Declare one, or use @job(name={task!r}).")
+
+
+def _read(row: Any, column: str, kind: type[Any]) -> Any:
+    """Decode a column as beat does: kombu also restores datetimes, decimals and UUIDs."""
+    text, loads = getattr(row, column) or "null", import_string("kombu.utils.json.loads")
+    try:
+        value = loads(text)
+    except Exception:
+        # A project can register decoders of its own, which may raise anything.
+        value = text
+    if value is None:
+        return kind()
+    if isinstance(value, kind):
+        return tuple(value) if kind is list else value
+    raise InvalidSchedule(f"Its {column} are not a JSON {kind.__name__}: {short_repr(text)}")

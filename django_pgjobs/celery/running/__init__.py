@@ -1,0 +1,1 @@
+"""Run Celery's tasks as jobs."""

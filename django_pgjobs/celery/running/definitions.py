@@ -1,0 +1,154 @@
+"""One job definition for each Celery task, under each of its names."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from datetime import timedelta
+from fractions import Fraction
+from math import ceil
+from typing import Any, Final, cast
+
+from celery.utils.time import rate
+
+from ...administration.privacy.erased_tasks import SETTLE
+from ...definitions.attempts.context import JobContext
+from ...definitions.definition import queue_problems
+from ...definitions.gates.limits import Limit
+from ...definitions.pools import PROCESSES, THREADS
+from ...definitions.registry import Registry
+from ...exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
+from ...store.gates.admission import DeclaredLimit
+from .. import internals
+from ..broker.sending import MAX_ATTEMPTS, TaskDefinition
+from ..runs import hold_replacements
+from .delivery import run_task
+from .settling import SETTLE_QUEUE, settle_task
+
+__all__ = ["TaskDefinition", "definition_of", "pool_of", "register"]
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+_PERIODS: Final = {"per_second": 1, "per_minute": 60, "per_hour": 3_600, "per_day": 86_400}
+
+#: In seconds. With shorter windows, the time it takes to unblock a job would lower the rate.
+_SHORTEST_WINDOW: Final = Fraction(1, 4)
+
+#: The ``timeout`` that opts out of PGJOBS["DEFAULT_TIMEOUT"]: tasks have Celery's time limits.
+_NO_TIMEOUT: Final = cast(Any, False)
+
+
+class _Spacing(Limit):
+    """A rate whose starts are spread over its period, as Celery spreads them."""
+
+    @property
+    def declared(self) -> DeclaredLimit:
+        """The same rate, in the shortest window that allows a whole number of starts."""
+        rate = sum(Fraction(getattr(self, name) or 0, span) for name, span in _PERIODS.items())
+        count = ceil(rate * _SHORTEST_WINDOW)
+        return DeclaredLimit(self.name, None, count, timedelta(seconds=float(count / rate)))
+
+
+def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
+    """Register the jobs of these tasks. A name that is taken, or isn't a task's, is skipped."""
+    names = [name for name in names if name == SETTLE or name in app.tasks]
+    if not names:
+        return
+    hold_replacements()
+    hook = _settle_definition(app)
+    if registry.peek(SETTLE) is None:
+        _add_unless_taken(registry, hook)
+    for name in names:
+        if registry.peek(name) is None:
+            try:
+                _add_unless_taken(registry, definition_of(app.tasks[name], hook, name))
+            except InvalidHandler as error:
+                logger.error("The Celery task %r cannot run as a job: %s", name, error)
+
+
+def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
+    # Threads discover concurrently, so another may have just added an equivalent definition.
+    # No lock: building one may import the app's routers, and so deadlock with an import lock.
+    with suppress(DuplicateJobName):
+        registry.add(definition)
+
+
+def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "") -> TaskDefinition:
+    """Return the definition of a task's job. Raises InvalidHandler."""
+
+    def run(context: JobContext, *, envelope: str, body: str) -> None:
+        run_task(task, context, envelope, body)
+
+    retry_on: list[type[Exception]] = []
+    if task.acks_late:
+        retry_on = [ProcessDied] if _acks_on_timeout(task) else [ProcessDied, JobTimeout]
+    return TaskDefinition(
+        name=name or task.name,
+        function=_named_after(task, run),
+        queue=_usual_queue(task),
+        max_attempts=MAX_ATTEMPTS if task.acks_late else 1,
+        timeout=_NO_TIMEOUT,
+        retry_on=tuple(retry_on),
+        discard_on=(Exception,),
+        limits=_limits_of(task),
+        on_failure=hook,
+        pool=pool_of(task.app),
+    )
+
+
+def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
+    """Let error messages and the admin show the task's module and description."""
+    run.__module__, run.__doc__ = task.__module__, task.__doc__
+    run.__name__ = run.__qualname__ = task.name.rpartition(".")[2]
+    return run
+
+
+def _settle_definition(app: Any) -> TaskDefinition:
+    # Without arguments, so that the history has no second copy of the message.
+    def settle(context: JobContext) -> None:
+        settle_task(app, context)
+
+    return TaskDefinition(
+        name=SETTLE, function=settle, queue=SETTLE_QUEUE, max_attempts=MAX_ATTEMPTS, pool=THREADS
+    )
+
+
+def pool_of(app: Any) -> str:
+    """Return the pool that runs an app's tasks, which follows its ``worker_pool``."""
+    pool = app.conf.worker_pool
+    name = pool if isinstance(pool, str) else getattr(pool, "__module__", "")
+    is_threaded = any(kind in name for kind in ("thread", "gevent", "eventlet"))
+    return THREADS if is_threaded else PROCESSES
+
+
+def _acks_on_timeout(task: Any) -> bool:
+    # Celery 5.7 has split the option in two.
+    choice = getattr(task, "acks_on_timeout", None)
+    return bool(task.acks_on_failure_or_timeout if choice is None else choice)
+
+
+def _usual_queue(task: Any) -> str | None:
+    """Return the task's queue, so that a worker serves it from the start."""
+    try:
+        queue = internals.queue_of(task)
+    except Exception:
+        # A project's router may need the arguments of a call.
+        queue = task.app.conf.task_default_queue
+    return None if queue_problems(queue) else queue
+
+
+def _limits_of(task: Any) -> tuple[Limit, ...]:
+    """Return ``rate_limit`` as a whole number of jobs in the shortest period that allows one."""
+    try:
+        per_second = Fraction(rate(task.rate_limit)).limit_denominator(10**7)
+    except (LookupError, TypeError, ValueError, OverflowError):
+        raise InvalidHandler(f"rate_limit={task.rate_limit!r} is not like '10/m'.") from None
+    if not per_second or task.app.conf.worker_disable_rate_limits:
+        return ()
+    whole = (name for name, seconds in _PERIODS.items() if per_second * seconds % 1 == 0)
+    period = next(whole, "per_day")
+    count: dict[str, Any] = {period: max(1, int(per_second * _PERIODS[period]))}
+    name = task.name.replace("/", ".")
+    # Two limits, so that an operator's override of the first counts jobs per whole period.
+    return Limit(name, **count), _Spacing(f"{name[-240:]}:spacing", **count)

@@ -1,0 +1,184 @@
+"""Run a job's message in our own worker, through Celery's Request and tracer."""
+
+from __future__ import annotations
+
+import base64
+import logging
+import socket
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field
+from functools import cache
+from os import getpid
+from time import monotonic
+from typing import Any, Final
+
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
+from celery import signals
+from celery.app.task import Context
+from celery.exceptions import Reject, TaskRevokedError
+from django.core.cache import close_caches
+from django.db import connections
+from kombu.message import Message
+from kombu.serialization import prepare_accept_content
+from kombu.utils import json
+from kombu.utils.imports import symbol_by_name
+
+from ...definitions.attempts.context import JobContext, claimed_meta
+from .. import internals
+from ..messages import read_call, task_id_of
+from ..runs import TaskRun, current_run, raise_reported, revocation
+
+_celery_logger: Final = logging.getLogger("celery.worker.strategy")
+
+HOSTNAME: Final = f"celery@{socket.gethostname()}"
+
+#: Enforces a soft and a hard time limit on a block.
+TimeLimits = Callable[[float | None, float | None], AbstractContextManager[None]]
+
+
+@dataclass(slots=True)
+class Process:
+    """What a worker has prepared in this process. Under ``run_jobs`` it is nothing.
+
+    Attributes:
+        tracers: The tracers built so far. None builds one for each run, which sees a test's mocks.
+        consumer: The sender of ``task_received``.
+    """
+
+    tracers: dict[Any, Any] | None = None
+    consumer: Any = None
+    time_limits: TimeLimits = field(default=lambda soft, hard: nullcontext())
+
+    def tracer_of(self, task: Any) -> Any:
+        """Return the tracer of a task."""
+        tracers = {} if self.tracers is None else self.tracers
+        if task not in tracers:
+            tracers[task] = internals.build_tracer(task, HOSTNAME)
+        return tracers[task]
+
+
+process: Final = Process()
+
+_request_class: Final = cache(symbol_by_name)
+
+
+def open_message(
+    app: Any, context: JobContext, queue: str, envelope: str, body: str
+) -> tuple[dict[str, Any], str | bytes]:
+    """Return the envelope and the body that a broker would deliver.
+
+    ``queue`` is the job's, which is not the message's after an operator has moved the job.
+    """
+    raw = json.loads(envelope)
+    route = raw["properties"]["delivery_info"]
+    if queue != raw["queue"] and internals.accepts_queue(app, queue):
+        # Celery sends retries there.
+        route.update(exchange="", routing_key=queue)
+    route["redelivered"] = context.claims > raw["claims"] + 1
+    return raw, body if raw["is_text"] else base64.b64decode(body)
+
+
+class Delivery(TaskRun):
+    """A run in our worker. To Celery's Request, it is both the pool and the channel.
+
+    Raises:
+        Exception: The message cannot be decoded.
+    """
+
+    def __init__(
+        self, task: Any, context: JobContext, queue: str, envelope: str, body: str
+    ) -> None:
+        raw, content = open_message(task.app, context, queue, envelope, body)
+        super().__init__(task, context, raw)
+        message = Message(
+            content,
+            content_type=raw["content-type"],
+            content_encoding=raw["content-encoding"],
+            headers=raw["headers"],
+            properties=raw["properties"],
+            delivery_info=raw["properties"]["delivery_info"],
+            accept=prepare_accept_content(task.app.conf.accept_content),
+        )
+        self.request = _request_class(task.Request)(
+            message, app=task.app, task=task, hostname=HOSTNAME, on_reject=self._on_reject
+        )
+
+    def _on_reject(self, logger: Any, errors: Any, requeue: bool) -> None:
+        self.is_requeued = requeue
+
+    def apply_async(self, target: Any, **pool: Any) -> None:
+        """Run the task now. The arguments are those that Celery passes to its pools."""
+        request, conf = self.request, self.request.app.conf
+        # Celery leaves the app's defaults to its pool.
+        soft = pool.get("soft_timeout") or conf.task_soft_time_limit
+        hard = pool.get("timeout") or conf.task_time_limit
+        tracer = process.tracer_of(request.task)
+        pool["accept_callback"](getpid(), monotonic())
+        try:
+            with self.as_current(), process.time_limits(soft, hard):
+                result, self.error = internals.run_tracer(tracer, request)
+        except Reject as error:
+            # Raised by a handler such as on_success().
+            result, self.error = (1, ExceptionInfo(internal=True), 0.0), error
+        except Exception as error:
+            # The tracer could not report a failure: the backend or on_failure() has raised.
+            info = ExceptionInfo(internal=True)
+            internals.announce_failure(request, error, info)
+            result, self.error = (1, info, 0.0), error
+        finally:
+            internals.forget_request(request)
+            close_caches()
+        pool["callback"](result)
+
+
+def _reconnect(**kwargs: Any) -> None:
+    """Let the tracer store a failure although the task has broken a connection.
+
+    A soft time limit that interrupts a query does that. In its own worker, Celery has closed all
+    connections by now: see ``internals.disable_connection_fixup``.
+    """
+    if current_run.get() is not None:
+        for connection in connections.all(initialized_only=True):
+            is_open = connection.connection is not None and not connection.in_atomic_block
+            if is_open and not connection.is_usable():
+                connection.close()
+
+
+signals.task_internal_error.connect(_reconnect)
+
+
+def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
+    """Run a task, and raise what decides the outcome of its job."""
+    try:
+        delivery = Delivery(task, context, context.queue, envelope, body)
+    except Exception as error:
+        if (task_id := task_id_of(claimed_meta(context))) is not None:
+            report_undecodable(task.backend, task_id, context.arguments, error)
+        raise_reported(context, error)
+    request = delivery.request
+    state = delivery.start()
+    if state.is_redriven:
+        request.expires = None
+        internals.forget_revocation(request.id)
+    if _celery_logger.isEnabledFor(logging.INFO):
+        internals.log_received(request)
+    if state.is_revoked:
+        internals.announce_revoked(request, was_running=False)
+    try:
+        if not request.revoked():
+            signals.task_received.send(sender=process.consumer, request=request)
+        request.execute_using_pool(delivery)
+    except TaskRevokedError:
+        raise_reported(context, revocation(has_expired=not state.is_revoked))
+    delivery.finish()
+
+
+def report_undecodable(
+    backend: Any, task_id: str, arguments: dict[str, Any], error: Exception
+) -> None:
+    """Store the failure of a task whose message can't be decoded, so that ``get()`` returns."""
+    call = read_call(arguments)
+    request = call and Context({**call.headers, **call.embed, "args": (), "kwargs": {}})
+    # Errbacks would run with arguments from a message that was refused.
+    backend.mark_as_failure(task_id, error, request=request, call_errbacks=False)

@@ -1,0 +1,174 @@
+"""Do for Celery what its own worker does when it starts and stops, and in each child process."""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from math import inf
+from time import monotonic
+from types import FrameType
+from typing import Any, Final
+
+from celery import signals
+from celery.exceptions import SoftTimeLimitExceeded
+
+from ...definitions.attempts.context import running_job
+from ...definitions.pools import PROCESSES
+from ...definitions.registry import Registry
+from ...worker.extensions import LimitTime, installed
+from ...worker.options import WorkerOptions
+from ...worker.run.connection_cleanup import close_connections
+from .. import internals
+from ..connections import keep_connections
+from ..moving.checks import list_worker_problems
+from .definitions import pool_of, register
+from .delivery import HOSTNAME, process
+from .logs import set_up_logging
+from .settling import SETTLE_QUEUE
+
+logger: Final = logging.getLogger("django_pgjobs.worker")
+
+
+def install(app: Any, registry: Registry) -> None:
+    """Register an app's tasks, and have the registry's workers prepare for them."""
+    register(app, registry, list(app.tasks))
+    installed[registry] = CeleryExtension(app)
+
+
+@dataclass(eq=False)
+class WorkerStandIn:
+    """The sender of Celery's worker signals, with the attributes that receivers commonly read."""
+
+    app: Any
+    concurrency: int | None = None
+    hostname: str = HOSTNAME
+    pool_cls: str = "pgjobs"
+
+    @property
+    def controller(self) -> WorkerStandIn:
+        """The worker, as a consumer refers to it."""
+        return self
+
+
+class CeleryExtension:
+    """Sends Celery's worker signals, and applies its worker settings. See ``WorkerExtension``."""
+
+    connections_per_child = 1
+
+    def __init__(self, app: Any) -> None:
+        self._app = app
+        self._worker = WorkerStandIn(app)
+
+    def adapt(self, options: WorkerOptions) -> WorkerOptions:
+        """Add the queue of settling.py, and use Celery's settings where ours are unset."""
+        conf, own = self._app.conf, options.settings
+        if options.queues:
+            options = replace(options, queues={SETTLE_QUEUE: 1, **options.queues})
+        kilobytes = _count(conf.worker_max_memory_per_child)
+        in_processes = pool_of(self._app) == PROCESSES
+        concurrency = 1 if conf.worker_pool == "solo" else _count(conf.worker_concurrency)
+        if concurrency and not in_processes and options.is_concurrency_default:
+            # A number that was meant for greenlets may be far too many threads.
+            most = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
+            options = replace(options, concurrency=min(concurrency, most))
+        settings = replace(
+            own,
+            process_concurrency=own.process_concurrency or (concurrency if in_processes else None),
+            process_max_jobs=own.process_max_jobs or _count(conf.worker_max_tasks_per_child),
+            process_max_memory_bytes=own.process_max_memory_bytes
+            or (kilobytes and kilobytes * 1024),
+        )
+        return replace(options, settings=settings)
+
+    def worker_starting(self, options: WorkerOptions) -> None:
+        """Warn of what only Celery's worker can do, and send the signals of a starting worker."""
+        pool = pool_of(self._app)
+        self._worker.concurrency = size = options.sizes[pool]
+        logger.info(
+            "Celery tasks run in %s: concurrency=%s (set with %s)",
+            pool,
+            size,
+            "--process-concurrency" if pool == PROCESSES else "--concurrency",
+        )
+        for problem in list_worker_problems(self._app):
+            if not problem.is_silenced():
+                logger.warning("%s: %s %s", problem.id, problem.msg, problem.hint)
+        self._start()
+        signals.celeryd_after_setup.send(HOSTNAME, instance=self._worker, conf=self._app.conf)
+        close_connections()
+
+    def worker_ready(self) -> None:
+        """Send ``worker_ready``."""
+        signals.worker_ready.send(self._worker)
+        close_connections()
+
+    def worker_stopping(self) -> None:
+        """Send ``worker_shutting_down``."""
+        signals.worker_shutting_down.send(HOSTNAME, sig="SIGTERM", how="Warm", exitcode=0)
+
+    def worker_stopped(self) -> None:
+        """Send ``worker_shutdown``."""
+        self._app.loader.shutdown_worker()
+        signals.worker_shutdown.send(self._worker)
+        close_connections()
+
+    def child_starting(self, limit_time: LimitTime) -> None:
+        """Prepare a child for tasks. It isn't forked, so it inherits nothing from the worker."""
+        self._start()
+        internals.forbid_waiting()
+        keep_connections()
+        process.time_limits = _TimeLimits(limit_time).enforce
+        self._app.loader.init_worker_process()
+        signals.worker_process_init.send(HOSTNAME)
+
+    def child_stopping(self) -> None:
+        """Send ``worker_process_shutdown``."""
+        signals.worker_process_shutdown.send(HOSTNAME, pid=os.getpid(), exitcode=0)
+
+    def _start(self) -> None:
+        app = self._app
+        internals.become_worker(app, HOSTNAME)
+        app.loader.init_worker()
+        signals.celeryd_init.send(HOSTNAME, instance=self._worker, conf=app.conf, options={})
+        signals.worker_init.send(self._worker)
+        set_up_logging(app)
+        internals.disable_connection_fixup(app)
+        # Tracers are built on first use, after the receivers above have set up Sentry or logging.
+        process.tracers, process.consumer = {}, self._worker
+
+
+def _count(value: Any) -> int | None:
+    """Return a setting as a positive integer, or None if it is unset or a word like "auto"."""
+    return int(value) or None if str(value).isdecimal() else None
+
+
+class _TimeLimits:
+    """Has the worker keep a task's time limits, which works even if the task holds the GIL."""
+
+    def __init__(self, limit_time: LimitTime) -> None:
+        self._limit_time = limit_time
+        self._soft_limit_at = inf
+        signal.signal(signal.SIGUSR1, self._on_signal)
+
+    @contextmanager
+    def enforce(self, soft: float | None, hard: float | None) -> Iterator[None]:
+        """Raise SoftTimeLimitExceeded in the block after ``soft`` seconds; die after ``hard``."""
+        try:
+            if soft or hard:
+                self._soft_limit_at = monotonic() + float(soft) if soft else inf
+                self._limit_time(soft and float(soft), hard and float(hard))
+            yield
+        finally:
+            self._soft_limit_at = inf
+
+    def _on_signal(self, number: int, frame: FrameType | None) -> None:
+        # The signal for a task that has just returned must not hit the next one.
+        if monotonic() >= self._soft_limit_at:
+            self._soft_limit_at = inf
+            if (context := running_job()) is not None:
+                context._is_cut_short = True
+            raise SoftTimeLimitExceeded

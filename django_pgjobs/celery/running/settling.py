@@ -1,0 +1,120 @@
+"""Tell Celery of the ends that its tracer never sees. Otherwise ``get()`` and chords would hang.
+
+This is the ``on_failure`` hook of every task. The database enqueues it when a task's job becomes
+dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
+from celery import signals, states
+from celery.app.task import Context
+from celery.exceptions import TaskRevokedError, WorkerLostError
+
+from ...administration.privacy.erased_tasks import OUTLINE, REASON, outline_of
+from ...definitions.arguments.encryption import stored_arguments
+from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.errors import class_path
+from ...exceptions import EncryptionKeyMissing, JobTimeout, StorageUnavailable
+from ...models import CompletedJob
+from ...models.jobs import find_job
+from ...shards import on_shard
+from ...states import JobStatus
+from .. import internals
+from ..loading import uses_transport
+from ..messages import task_id_of
+from ..results import end_steps
+from .delivery import Delivery, report_undecodable
+
+#: The hook's queue, which every worker serves.
+SETTLE_QUEUE: Final = "pgjobs.celery"
+
+
+def settle_task(app: Any, context: JobContext) -> None:
+    """Report the end of the job whose hook is running."""
+    job = _find_ended(context)
+    if job is None:
+        return
+    is_erased = OUTLINE in (job.meta or ())
+    outline = outline_of(job) if is_erased or (job.error_message or "").endswith(REASON) else None
+    if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
+        return
+    task = app.tasks.get(job.job_name)
+    backend = (task or app).backend
+    if internals.has_succeeded(backend, task_id):
+        # Its worker was lost, or its job cancelled, just after it had returned.
+        return
+    if outline and (is_erased or "chain" in outline):
+        # Even if the message is still there: result_extended would store its arguments.
+        request = Context({**outline, "args": (), "kwargs": {}})
+        # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
+        revoked = TaskRevokedError("erased")
+        backend.mark_as_failure(task_id, revoked, request=request, state=states.REVOKED)
+    else:
+        _report(app, backend, context, job, task_id)
+
+
+def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task_id: str) -> None:
+    arguments: dict[str, Any] = {}
+    try:
+        arguments = stored_arguments(job)
+        delivery = Delivery(app.tasks[job.job_name], context, job.queue_name, **arguments)
+    except (EncryptionKeyMissing, StorageUnavailable):
+        raise
+    except Exception as error:
+        if job.status == JobStatus.CANCELLED:
+            backend.mark_as_revoked(task_id, "revoked")
+        else:
+            report_undecodable(backend, task_id, arguments, error)
+        return
+    if job.status == JobStatus.CANCELLED:
+        internals.announce_revoked(delivery.request, was_running=job.locked_at is not None)
+    else:
+        _report_death(delivery, job)
+
+
+def _find_ended(context: JobContext) -> CompletedJob | None:
+    """Return the job, or None if it has been redriven or deleted meanwhile."""
+    try:
+        (parent,) = context.parents
+    except LookupError:
+        return None
+    with on_shard(context.database):
+        job = find_job(parent.id)
+    return job if isinstance(job, CompletedJob) and job.status != JobStatus.COMPLETED else None
+
+
+def _report_death(delivery: Delivery, job: CompletedJob) -> None:
+    request = delivery.request
+    if job.error_class == class_path(JobTimeout()):
+        limit = request.time_limits[0] or request.task.time_limit
+        request.on_timeout(False, limit or request.app.conf.task_time_limit)
+        return
+    try:
+        raise WorkerLostError(job.error_message)
+    except WorkerLostError as error:
+        # Without return_ok, Celery logs an error, which would be a second event in Sentry.
+        request.on_failure(ExceptionInfo(), return_ok=True)
+        if delivery.is_requeued:
+            # Celery counts on another delivery, but the job has used up its attempts.
+            internals.mark_as_failure(request, error)
+
+
+def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_: Any) -> None:
+    """End the chain of a revoked task and call its errbacks. Celery only tells its chord."""
+    if not (request.chain or request.errbacks) or not (
+        running_job() or uses_transport(sender.app)
+    ):
+        return
+    error = TaskRevokedError("expired" if expired else "terminated" if terminated else "revoked")
+    rest = Context(vars(request), chord=None)
+    sender.backend.mark_as_failure(
+        request.id, error, request=rest, store_result=False, state=states.REVOKED
+    )
+    end_steps(sender.backend, request.chain, error, states.REVOKED)
+
+
+# Both workers send it, whether the task was cancelled, force stopped, revoked or had expired.
+signals.task_revoked.connect(_end_canvas)

@@ -1,0 +1,253 @@
+"""Cron scheduler: enqueue a job for each due tick (scheduled time; "slot" in the schema)."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import psycopg
+from psycopg.errors import LockNotAvailable, UniqueViolation
+
+from ...definitions.registry import Registry
+from ...definitions.schedules.slots import Defaults, firing_of
+from ...exceptions import InvalidSchedule
+from ...schedule_policies import Overlap
+from ...store.enqueue import wake_workers
+from ...store.execute import JobId
+from ...store.schedules import (
+    Advance,
+    DueSchedule,
+    FiredSlot,
+    Firing,
+    advance_schedules,
+    find_held_slots,
+    fire_slots,
+    list_unfinished_jobs,
+    lock_due_schedules,
+    prune_slots,
+    skip_slots,
+)
+from ..service import Report
+from .due import Decision, decide, jitter_of
+
+logger = logging.getLogger("django_pgjobs.maintenance")
+
+#: These keep a transaction short: each schedule may have a thousand ticks to catch up on.
+MAX_SCHEDULES: Final = 200
+MAX_TICKS: Final = 2_000
+
+#: The delay before an invalid schedule is tried again.
+_TRY_AGAIN: Final = timedelta(minutes=10)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scheduler:
+    """Enqueues one job for each tick of each enabled schedule.
+
+    Args:
+        registry: provides the queue, priority and attempts of jobs whose code is installed.
+        defaults: provides them for all other jobs.
+        listen: whether to wake idle workers.
+    """
+
+    registry: Registry
+    defaults: Defaults
+    listen: bool = True
+    interval: timedelta = timedelta(seconds=1)
+    name: str = "scheduler"
+
+    def run_once(
+        self,
+        connection: psycopg.Connection[Any],
+        *,
+        batch_size: int,
+        now: datetime | None = None,
+    ) -> Report:
+        """Fire the due ticks of up to ``batch_size`` schedules, in one locking transaction.
+
+        The connection must use READ COMMITTED. Only tests pass ``now``.
+        """
+        limit = min(batch_size, MAX_SCHEDULES)
+        with connection.transaction():
+            schedules = lock_due_schedules(connection, limit=limit, now=now)
+            decisions = _decide_all(schedules, _unfinished(connection, schedules))
+            fired = self._fire(connection, decisions, now) if decisions else []
+        is_full = len(schedules) >= limit or len(decisions) < len(schedules)
+        return Report(touched=[slot.job_id for slot in fired], is_full=is_full)
+
+    def _fire(
+        self,
+        connection: psycopg.Connection[Any],
+        decisions: Sequence[tuple[DueSchedule, Decision | InvalidSchedule]],
+        now: datetime | None,
+    ) -> list[FiredSlot]:
+        firings = [
+            firing
+            for schedule, decision in decisions
+            if isinstance(decision, Decision)
+            for firing in self._firings(schedule, decision)
+        ]
+        firings, held, holders = _split_unique(connection, firings)
+        fired = _fire_unique(connection, firings, now=now) if firings else []
+        skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
+            (schedule.id, slot)
+            for schedule, decision in decisions
+            if isinstance(decision, Decision)
+            for slot in decision.skip
+        ]
+        if skipped:
+            skip_slots(connection, skipped, now=now)
+        last_jobs = {slot.schedule_id: slot.job_id for slot in fired}
+        advances = [
+            _advance(schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id))
+            for schedule, decision in decisions
+        ]
+        advance_schedules(connection, advances, now=now)
+        if self.listen:
+            pending = Counter(slot.queue_name for slot in fired if slot.is_pending)
+            for queue, count in pending.items():
+                wake_workers(connection, queue=queue, count=count)
+        return fired
+
+    def _firings(self, schedule: DueSchedule, decision: Decision) -> list[Firing]:
+        definition = self.registry.find(schedule.job_name)
+        first = decision.fire[:1]
+        declared = self.registry.schedules
+        return [
+            firing_of(
+                schedule.id,
+                schedule.name,
+                slot,
+                definition,
+                self.defaults,
+                payload=schedule.payload,
+                # A tick that has already waited for the previous job gets no further delay.
+                jitter=timedelta(0)
+                if slot == schedule.queued_slot_at
+                else jitter_of(schedule, slot),
+                missed=decision.missed if (slot,) == first else None,
+                declared=declared,
+            )
+            for slot in decision.fire
+        ]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SlotPruner:
+    """Deletes the records of past ticks after the history retention period, if there is one."""
+
+    retention: timedelta | None
+    interval: timedelta = timedelta(minutes=10)
+    name: str = "slot pruner"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Delete one batch."""
+        if self.retention is None:
+            return Report()
+        pruned = prune_slots(connection, retention=self.retention, limit=batch_size)
+        return Report(touched=pruned, is_full=len(pruned) >= batch_size)
+
+
+def _unfinished(
+    connection: psycopg.Connection[Any], schedules: Sequence[DueSchedule]
+) -> set[JobId]:
+    ids = [
+        schedule.last_job_id
+        for schedule in schedules
+        if schedule.last_job_id is not None and schedule.overlap != Overlap.ALLOW
+    ]
+    return set(list_unfinished_jobs(connection, ids)) if ids else set()
+
+
+def _decide_all(
+    schedules: Sequence[DueSchedule], unfinished: set[JobId]
+) -> list[tuple[DueSchedule, Decision | InvalidSchedule]]:
+    """Return a decision for each schedule in order, stopping once enough ticks are to fire."""
+    decisions: list[tuple[DueSchedule, Decision | InvalidSchedule]] = []
+    slots = 0
+    for schedule in schedules:
+        if slots >= MAX_TICKS:
+            break
+        decision = _decide(schedule, unfinished)
+        decisions.append((schedule, decision))
+        slots += len(decision.fire) if isinstance(decision, Decision) else 0
+    return decisions
+
+
+def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | InvalidSchedule:
+    try:
+        decision = decide(schedule, is_unfinished=schedule.last_job_id in unfinished)
+    except InvalidSchedule as error:
+        # One bad row must not stop the others. It is retried later, because the cause may just be
+        # time zone data that this process lacks.
+        logger.error("The schedule %r cannot be fired: %s", schedule.name, error)
+        return error
+    if decision.is_cut:
+        logger.warning(
+            "The schedule %r missed more runs than its catch_up_limit allows. The earliest ones "
+            "are skipped.",
+            schedule.name,
+        )
+    return decision
+
+
+def _advance(
+    schedule: DueSchedule,
+    decision: Decision | InvalidSchedule,
+    job_id: JobId | None,
+    holder_id: JobId | None,
+) -> Advance:
+    if isinstance(decision, InvalidSchedule):
+        return Advance(
+            id=schedule.id,
+            handled_until=None,
+            next_run_at=schedule.now + _TRY_AGAIN,
+            queued_slot_at=schedule.queued_slot_at,
+            problem=str(decision),
+        )
+    return Advance(
+        id=schedule.id,
+        handled_until=decision.handled_until,
+        next_run_at=decision.next_run_at,
+        queued_slot_at=decision.queue,
+        job_id=job_id,
+        # With queue_one, a later tick would wait for the duplicate and then repeat its work.
+        holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
+    )
+
+
+def _split_unique(
+    connection: psycopg.Connection[Any], firings: Sequence[Firing]
+) -> tuple[list[Firing], list[Firing], dict[int, JobId]]:
+    """Return the ticks to fire, those that would duplicate a job, and that job by schedule id."""
+    if not any(firing.idempotency_key for firing in firings):
+        return list(firings), [], {}
+    held = {slot.position: slot.job_id for slot in find_held_slots(connection, firings)}
+    seen: set[tuple[int, str]] = set()
+    parts: tuple[list[Firing], list[Firing]] = ([], [])
+    for position, firing in enumerate(firings, 1):
+        key = firing.idempotency_key and (firing.schedule_id, firing.idempotency_key)
+        parts[position in held or key in seen].append(firing)
+        if key:
+            seen.add(key)
+    return *parts, {firings[position - 1].schedule_id: job for position, job in held.items()}
+
+
+def _fire_unique(
+    connection: psycopg.Connection[Any], firings: Sequence[Firing], *, now: datetime | None
+) -> list[FiredSlot]:
+    """Enqueue the jobs of the given ticks, in the current transaction.
+
+    Maintenance must not wait for other sessions. If one is enqueueing a job with the same key at
+    this moment, the scheduled jobs are enqueued without their keys.
+    """
+    try:
+        with connection.transaction():
+            return fire_slots(connection, firings, now=now)
+    except (LockNotAvailable, UniqueViolation):
+        keyless = [replace(firing, idempotency_key=None) for firing in firings]
+        return fire_slots(connection, keyless, now=now)

@@ -1,0 +1,1 @@
+"""Release the jobs that wait for a gate, a breaker, a pause or a message."""

@@ -1,0 +1,90 @@
+"""Circuit breakers: apply due state changes, and unblock the jobs that may run again."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+import psycopg
+from psycopg import errors
+
+from ...definitions.gates.breaker_states import due_change
+from ...store.breakers import (
+    BreakerChange,
+    change_breaker,
+    list_holders,
+    prune_breakers,
+    prune_outcomes,
+    read_breakers,
+    release_held_jobs,
+    release_probes,
+    start_probes,
+)
+from ...store.enqueue import wake_workers
+from ..service import Report
+
+#: How long to keep outcomes, and keys that have stopped failing: the maximum period of a breaker.
+_KEPT: Final = timedelta(hours=1)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BreakerKeeper:
+    """Opens, half-opens and closes circuit breakers based on the outcomes of their jobs.
+
+    With ``listen``, it also wakes idle workers for the jobs that it unblocks.
+    """
+
+    listen: bool = True
+    interval: timedelta = timedelta(seconds=1)
+    name: str = "breakers"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Apply the due state changes, then unblock one batch of jobs per breaker."""
+        states = {}
+        changed = {}
+        for breaker in read_breakers(connection):
+            states[breaker.name] = breaker.state
+            change = due_change(breaker)
+            if change is not None and _apply(connection, change):
+                states[breaker.name] = changed[breaker.name] = change.state
+        released = self._release(connection, states, batch_size)
+        prune_outcomes(connection, kept=_KEPT, limit=batch_size)
+        prune_breakers(connection, kept=_KEPT, limit=batch_size)
+        notes = dict(changed) | ({"released": sum(released)} if sum(released) else {})
+        return Report(notes=notes or None, is_full=any(count >= batch_size for count in released))
+
+    def _release(
+        self, connection: psycopg.Connection[Any], states: dict[str, str], batch_size: int
+    ) -> list[int]:
+        """Unblock jobs of the breakers that are not open; return the count for each."""
+        released = []
+        for name in list_holders(connection):
+            # An unknown breaker is no longer declared, so no job should wait for it.
+            match states.get(name, "closed"):
+                case "closed":
+                    queues = release_held_jobs(connection, breaker=name, limit=batch_size)
+                case "half_open":
+                    probes = start_probes(connection, name=name)
+                    queues = (
+                        release_probes(connection, breaker=name, limit=probes) if probes else []
+                    )
+                case _:
+                    continue
+            self._wake(connection, queues)
+            released.append(len(queues))
+        return released
+
+    def _wake(self, connection: psycopg.Connection[Any], queues: list[str]) -> None:
+        if self.listen:
+            for queue, count in Counter(queues).items():
+                wake_workers(connection, queue=queue, count=count)
+
+
+def _apply(connection: psycopg.Connection[Any], change: BreakerChange) -> bool:
+    try:
+        return change_breaker(connection, change)
+    except errors.LockNotAvailable:
+        # Another session is changing this breaker. Continue with the others.
+        return False

@@ -1,0 +1,73 @@
+"""Unblock jobs at gates that have changed. The cost is independent of how many jobs wait."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+
+from ...gate_names import BATCH, JOB, LIMIT
+from ...producer.dependents import watch
+from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ...store.gates.admission import list_blocked_gates
+from ...store.gates.changes import list_limit_values, list_vacated_limits, take_changes
+from ...store.gates.dependencies import find_unsettled
+from ..service import Report
+from .gates import report_unblocked
+
+
+@dataclass(slots=True, kw_only=True)
+class GateWatcher:
+    """Checks the gates that were recorded as changed, and the limits that have new capacity.
+
+    The process that opens a gate usually unblocks its jobs itself. This service steps in when that
+    process died first, found a row locked, or lacks the privilege. With ``listen``, it wakes idle
+    workers for the jobs that it unblocks.
+    """
+
+    listen: bool = True
+    interval: timedelta = timedelta(milliseconds=250)
+    name: str = "gate changes"
+    #: Gates that were removed from the table but need another check, oldest first.
+    _gates: dict[str, None] = field(default_factory=dict, init=False)
+    _limit_values: dict[str, str] | None = field(default=None, init=False)
+    #: For each limit whose value has changed, the last of its keys that was checked.
+    _cursors: dict[str, str] = field(default_factory=dict, init=False)
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Unblock jobs at some of the gates that have changed."""
+        retried = list(self._gates)[:GATES_AT_MOST]
+        changed = take_changes(connection, limit=GATES_AT_MOST)
+        self._gates |= dict.fromkeys(changed)
+        limits = list_vacated_limits(connection, limit=GATES_AT_MOST) + self._new_room(connection)
+        gates = dict.fromkeys([*retried, *changed, *limits], 0)
+        parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+        watch(connection, parents)
+        unblocked = unblock_waiting(connection, gates).queues
+        unsettled = find_unsettled(connection, parents) if parents else []
+        for gate in gates:
+            self._gates.pop(gate, None)
+        self._gates |= dict.fromkeys(unsettled)
+        is_busy = bool(unsettled and unblocked)
+        is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_busy
+        return report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
+
+    def _new_room(self, connection: psycopg.Connection[Any]) -> list[str]:
+        """Return the next gates of limits whose values were changed."""
+        values = list_limit_values(connection)
+        before, self._limit_values = self._limit_values, values
+        names = [
+            name for name in values if before is not None and before.get(name) != values[name]
+        ]
+        self._cursors |= {f"{LIMIT}{name}/": f"{LIMIT}{name}/" for name in names}
+        gates = [f"{LIMIT}{name}" for name in names]
+        if self._cursors:
+            prefix, after = self._cursors.popitem()
+            lines = list_blocked_gates(connection, after=after, limit=GATES_AT_MOST)
+            keyed = [gate for gate in lines if gate.startswith(prefix)]
+            if len(keyed) >= GATES_AT_MOST:
+                self._cursors[prefix] = keyed[-1]
+            gates += keyed
+        return gates

@@ -1,0 +1,107 @@
+"""Gate upkeep: unblock jobs that a dead worker left blocked, and prune stale gate records."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+
+from ...gate_names import LIMIT
+from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ...store.cursors import prune_cursors
+from ...store.enqueue import wake_workers
+from ...store.execute import JobId
+from ...store.gates.admission import (
+    find_unclaimed,
+    list_blocked_gates,
+    prune_permits,
+    prune_positions,
+    prune_reservations,
+    prune_uses,
+    unblock_stalled,
+)
+from ...store.keys import prune_keys
+from ..service import Report
+
+
+@dataclass(slots=True, kw_only=True)
+class GateKeeper:
+    """Sweeps over all gates with blocked jobs in turn, and prunes expired uses of rate limits.
+
+    This is the safety net for what GateWatcher cannot see: records lost in a server crash, changes
+    made by processes that run older code, and rate limits whose workers have died. With
+    ``listen``, it wakes idle workers for the jobs that it unblocks.
+    """
+
+    listen: bool = True
+    interval: timedelta = timedelta(seconds=1)
+    name: str = "gates"
+    # Limits have their own cursor, so that a large number of blocked dependents cannot delay them.
+    _after: str = field(default="", init=False)
+    _after_limit: str = field(default=LIMIT, init=False)
+    _last_unblocked: dict[JobId, str] = field(default_factory=dict, init=False)
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Unblock the jobs that may start at the next gates of the sweep."""
+        refilled = prune_uses(connection, limit=batch_size)
+        lines = [*self._next_lines(connection), *refilled]
+        unblocked = Counter(self._recall_stalled(connection, batch_size))
+        called = unblock_waiting(connection, dict.fromkeys(lines, 0))
+        self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
+        return report_unblocked(
+            connection,
+            unblocked + called.queues,
+            listen=self.listen,
+            is_full=len(refilled) >= batch_size,
+        )
+
+    def _next_lines(self, connection: psycopg.Connection[Any]) -> list[str]:
+        # The names of limits sort after those of all other gates.
+        lines = list_blocked_gates(connection, after=self._after, limit=GATES_AT_MOST)
+        others = [gate for gate in lines if gate < LIMIT]
+        self._after = others[-1] if len(others) >= GATES_AT_MOST else ""
+        limits = list_blocked_gates(connection, after=self._after_limit, limit=GATES_AT_MOST)
+        self._after_limit = limits[-1] if len(limits) >= GATES_AT_MOST else LIMIT
+        return others + limits
+
+    def _recall_stalled(self, connection: psycopg.Connection[Any], batch_size: int) -> list[str]:
+        """Unblock a whole batch at each limit where the job unblocked last time is still pending.
+
+        That job's queue is paused or has no worker, or its tenant is at its cap. Thousands like it
+        may be next in line, and would keep other jobs from using the limit's free capacity.
+        """
+        unclaimed = (
+            find_unclaimed(connection, self._last_unblocked) if self._last_unblocked else []
+        )
+        stalled = {self._last_unblocked[job.id]: job.tenant_id for job in unclaimed}
+        return unblock_stalled(connection, stalled, limit=batch_size) if stalled else []
+
+
+def report_unblocked(
+    connection: psycopg.Connection[Any], queues: Counter[str], *, listen: bool, is_full: bool
+) -> Report:
+    """Wake workers for the jobs that a step has unblocked, counted by queue; return its report."""
+    if listen:
+        for queue, count in queues.items():
+            wake_workers(connection, queue=queue, count=count)
+    return Report(notes={"unblocked": queues.total()} if queues else None, is_full=is_full)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatePruner:
+    """Deletes the gate records and cursors of finished jobs, and expired keys."""
+
+    interval: timedelta = timedelta(minutes=10)
+    name: str = "gate pruner"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Delete one batch of each."""
+        permits = prune_permits(connection, limit=batch_size)
+        positions = prune_positions(connection, limit=batch_size)
+        keys = prune_keys(connection, limit=batch_size)
+        cursors = prune_cursors(connection, limit=batch_size)
+        reservations = prune_reservations(connection, limit=batch_size)
+        return Report(is_full=max(permits, positions, keys, cursors, reservations) >= batch_size)

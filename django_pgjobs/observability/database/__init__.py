@@ -1,0 +1,1 @@
+"""Checks of the database server, its schema and its query plans."""

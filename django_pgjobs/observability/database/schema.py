@@ -1,0 +1,125 @@
+"""Startup checks for unapplied migrations, shadowed names, shard numbers and hidden rows."""
+
+from __future__ import annotations
+
+import psycopg
+from django.core.management.base import CommandError
+from django.db import OperationalError, ProgrammingError, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.migrations.executor import MigrationExecutor
+
+from ...administration.access.visibility import hidden_tables
+from ...conf import get_settings, get_shards
+from ...migrations._names import REMEDY, find_hiding
+from ...migrations._sql import created_names
+from ...store.outages import is_unavailable
+from ...store.shards.ids import read_shard_number
+
+_APP = "django_pgjobs"
+
+
+def explain_unusable(alias: str) -> str | None:
+    """Return why a process that serves all tenants cannot use the tables, or None if it can.
+
+    Raises:
+        django.db.OperationalError: the server cannot be reached.
+    """
+    connection = connections[alias]
+    if missing := list_unapplied(connection):
+        return explain_missing(alias, missing)
+    if problem := explain_misnumbered(alias):
+        return problem
+    if hiding := find_hiding(connection, created_names()):
+        return (
+            f"The search_path resolves {', '.join(hiding)} instead of the django_pgjobs "
+            f"objects with the same names. {REMEDY}"
+        )
+    if hidden := hidden_tables(connection):
+        return (
+            f"Row-level security may hide rows of {', '.join(hidden)} from this process. Jobs "
+            "that it cannot see would silently never run. Give its role a policy that covers all "
+            "rows; manage.py pgjobs_roles prints one."
+        )
+    return None
+
+
+def explain_misnumbered(alias: str) -> str | None:
+    """Return why a shard's job ids could collide with another's, or None if they cannot."""
+    if not get_settings().shards:
+        return None
+    found, wanted = read_shard_number(connections[alias]), get_shards()[alias].number
+    if found is None:
+        return f"Shard {alias!r} has no number yet. Run manage.py migrate --database {alias}."
+    if found != wanted:
+        return (
+            f"Database {alias!r} is shard number {found}, but the settings say {wanted}. A "
+            "shard's number never changes, and a copy of one shard cannot serve as another. "
+            "Check DATABASES and PGJOBS['SHARDS']."
+        )
+    return None
+
+
+def explain_missing(alias: str, missing: list[str]) -> str:
+    """Return an error message with the first missing migration."""
+    option = "" if alias == "default" else f" --database {alias}"
+    return (
+        f"The django_pgjobs tables are not up to date: migration {missing[0]} has not been "
+        f"applied. Run manage.py migrate{option}."
+    )
+
+
+def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
+    """Return the names of our migrations that have not been applied, in order.
+
+    Raises:
+        django.db.OperationalError: the server cannot be reached.
+    """
+    executor = MigrationExecutor(connection)
+    ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
+    plan = executor.migration_plan(ours)
+    return [migration.name for migration, _ in plan if migration.app_label == _APP]
+
+
+def require_schema(alias: str) -> None:
+    """Check that the tables exist and are up to date.
+
+    Raises:
+        CommandError: they don't, or the server is unreachable.
+    """
+    try:
+        missing = list_unapplied(connections[alias])
+    except OperationalError as error:
+        raise CommandError(
+            f"The database {alias!r} cannot be reached: {first_line(error)}"
+        ) from None
+    except ProgrammingError as error:
+        raise command_error_for(error) from error
+    if missing:
+        raise CommandError(explain_missing(alias, missing))
+
+
+def require_usable_schema(alias: str) -> None:
+    """Like ``require_schema``, but also check that this process sees all rows."""
+    require_schema(alias)
+    problem = explain_unusable(alias)
+    if problem is not None:
+        raise CommandError(problem)
+
+
+def command_error_for(error: Exception) -> CommandError:
+    """Convert a database error to a CommandError that says what to do."""
+    match error.__cause__ or error:
+        case psycopg.errors.InsufficientPrivilege():
+            advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
+        case psycopg.errors.ReadOnlySqlTransaction() | psycopg.NotSupportedError() if (
+            is_unavailable(error)
+        ):
+            advice = "The database is read-only or a standby. Connect to the primary."
+        case _:
+            advice = "Run manage.py pgjobs_doctor to check the database."
+    return CommandError(f"Database error: {first_line(error)}. {advice}")
+
+
+def first_line(error: Exception) -> str:
+    """Return the first line of an error's message, without the details that follow."""
+    return str(error).strip().partition("\n")[0]

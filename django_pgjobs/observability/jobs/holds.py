@@ -1,0 +1,213 @@
+"""Explain why a job is blocked by a breaker, limit, group, parent job or batch."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...administration.access.actors import shown
+from ...gate_names import BATCH, BREAKER, GROUP, JOB, KEY, LIMIT, PAUSE, split_gate
+from ...models import ActiveJob, Breaker, Limit
+from ...store.breakers import BreakerState
+from ...store.execute import Executor
+from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
+from ...store.pauses import read_job_pauses
+from ..database.findings import grouped
+from ..durations import duration
+from ..status.problems import COUNT_AT_MOST
+
+_TOO_MANY_FAILURES: Final = re.compile(
+    r"(?P<failures>\d+) of (?P<seen>\d+) attempts failed in (?P<seconds>\S+) s\."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """The reason why a job is blocked.
+
+    Attributes:
+        reason: a one-sentence explanation.
+        details: what to do about it. It describes state that all tenants share.
+        job_id: the job that has to finish first, if any.
+        is_over: nothing blocks the job anymore, and it will be unblocked within seconds.
+    """
+
+    reason: str
+    details: str = ""
+    job_id: int | None = None
+    is_over: bool = False
+
+    def in_words(self, *, is_short: bool) -> str:
+        """Return the reason and its details, or only the reason if ``is_short``."""
+        return self.reason if is_short else f"{self.reason} {self.details}".rstrip()
+
+
+def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
+    """Return the reason why a job is blocked."""
+    prefix, name = split_gate(str(job.held_by))
+    return _FINDERS[prefix](connection, job, name, now)
+
+
+def reason_of(breaker: Breaker | BreakerState) -> str:
+    """Translate a breaker's stored reason, unless an operator wrote it."""
+    if counts := _TOO_MANY_FAILURES.fullmatch(breaker.reason):
+        return _("%(failures)s of %(seen)s attempts failed in %(seconds)s s.") % counts.groupdict()
+    known = {
+        "It lets probes through.": _("It lets probes through."),
+        "A probe failed.": _("A probe failed."),
+    }
+    return known.get(breaker.reason, str(breaker.reason))
+
+
+def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
+    """Explain that a job is blocked by an open or half-open circuit breaker."""
+    text = _("Job #%(job)d is blocked by breaker '%(breaker)s', which is %(state)s.")
+    then = _("No probe is scheduled. You can close it in the admin, under Limits.")
+    values = {"job": job.pk, "breaker": breaker.name, "state": breaker.get_state_display()}
+    if breaker.retry_at is not None and breaker.retry_at <= now:
+        then = _("Its probes are due. They run only while the maintenance process is running.")
+    elif breaker.retry_at is not None:
+        then = _("The next probes run in %(time)s. You can close it in the admin, under Limits.")
+        values["time"] = span(breaker.retry_at - now)
+    return Hold(text % values, f"{reason_of(breaker)} {then % values}".lstrip())
+
+
+def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
+    """Explain that all jobs with a job's name are paused; return None if they are not."""
+    pause = next((p for p in read_job_pauses(connection) if job.job_name in p.job_names), None)
+    if pause is None:
+        return None
+    values = {
+        "job": pause.job_name,
+        "time": span(pause.paused_for),
+        "actor": shown(pause.paused_by),
+        "reason": pause.pause_reason,
+        "left": span(max(pause.resumes_in or timedelta(0), timedelta(0))),
+    }
+    details = [
+        _("Paused by %(actor)s: “%(reason)s”.")
+        if pause.pause_reason
+        else _("Paused by %(actor)s."),
+        "" if pause.resumes_in is None else _("They resume automatically in %(left)s."),
+        _("To resume them now: manage.py pgjobs_resume --job %(job)s"),
+    ]
+    text = _("All jobs named '%(job)s' were paused %(time)s ago.")
+    return Hold(text % values, " ".join(filter(None, details)) % values)
+
+
+def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    return explain_job_pause(connection, job) or _over(job, _("the end of a pause"))
+
+
+def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
+    if breaker is None:
+        return _over(job, _("breaker '%(name)s'") % {"name": name})
+    return explain_breaker(job, breaker, now)
+
+
+def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
+    limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
+    free = read_limit_capacity(connection, LIMIT + gate)
+    shortage = None if limit is None or free is None else _shortage(job, limit, free)
+    if shortage is None:
+        return _over(job, _("limit '%(name)s'") % {"name": gate})
+    text = _("Job #%(job)d is blocked by limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
+    return Hold(text, shortage)
+
+
+def _shortage(job: ActiveJob, limit: Limit, free: LimitCapacity) -> str | None:
+    """Explain why a limit has no capacity for a job; return None if it has enough."""
+    cost = job.held_cost or 1
+    if 0 in {limit.seats, limit.uses}:
+        return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
+    if free.seats is not None and free.seats < min(cost, limit.seats or cost):
+        return _(
+            "The limit allows a concurrency of %(most)d and is held by: %(jobs)s. Check those "
+            "jobs, or raise the limit in the admin, under Limits."
+        ) % {"most": limit.seats, "jobs": ", ".join(f"#{holder}" for holder in free.inside)}
+    if free.uses is not None and free.uses < min(cost, limit.uses or cost):
+        return _(
+            "The rate limit is %(most)d per %(period)s, and capacity frees up in %(time)s. You "
+            "can raise it in the admin, under Limits."
+        ) % {"most": limit.uses, "period": span(limit.period), "time": span(free.opens_in)}
+    return None
+
+
+def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
+    key = gate.partition("/")[2]
+    first = find_next_of_group(connection, GROUP + gate)
+    if first in {None, job.pk}:
+        return _over(job, _("its turn in group '%(name)s'") % {"name": key})
+    text = _(
+        "Job #%(job)d is waiting for job #%(first)d, because jobs in group '%(group)s' run one at "
+        "a time. If that job is not needed, cancel it: manage.py pgjobs_cancel %(first)d"
+    )
+    return Hold(text % {"job": job.pk, "first": first, "group": key}, job_id=first)
+
+
+def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) -> Hold:
+    if not ActiveJob.objects.filter(pk=int(parent)).exists():
+        return _parent_is_over(job, _("job #%(id)s") % {"id": parent})
+    text = _("Job #%(job)d depends on job #%(parent)s, which has not finished.")
+    return Hold(text % {"job": job.pk, "parent": parent}, job_id=int(parent))
+
+
+def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime) -> Hold:
+    members = ActiveJob.objects.filter(batch_id=int(batch)).order_by("id")
+    left = list(members.values_list("id", flat=True)[:COUNT_AT_MOST])
+    if not left:
+        return _parent_is_over(job, _("batch #%(id)s") % {"id": batch})
+    text = _(
+        "Job #%(job)d depends on batch #%(batch)s, which has %(jobs)s left to finish, starting "
+        "with job #%(first)d."
+    )
+    values = {"job": job.pk, "batch": batch, "jobs": count_jobs(len(left)), "first": left[0]}
+    return Hold(text % values, job_id=left[0])
+
+
+def _find_successor(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    text = _("Job #%(job)d was superseded by a newer job, and will be cancelled within seconds.")
+    return Hold(text % {"job": job.pk}, is_over=True)
+
+
+def _parent_is_over(job: ActiveJob, what: str) -> Hold:
+    text = _(
+        "Job #%(job)d was waiting for %(what)s and will be unblocked within seconds, if all its "
+        "dependencies are met. Otherwise it waits for the next one, or is cancelled."
+    )
+    return Hold(text % {"job": job.pk, "what": what}, is_over=True)
+
+
+def _over(job: ActiveJob, what: str) -> Hold:
+    text = _("Job #%(job)d was waiting for %(what)s and will be unblocked within seconds.")
+    return Hold(text % {"job": job.pk, "what": what}, is_over=True)
+
+
+_FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]] = {
+    BREAKER: _find_breaker,
+    PAUSE: _find_job_pause,
+    LIMIT: _find_limit,
+    GROUP: _find_group,
+    KEY: _find_successor,
+    JOB: _find_job,
+    BATCH: _find_batch,
+}
+
+
+def count_jobs(number: int) -> str:
+    """Return ``1 job``, ``2 jobs`` or ``10,000 jobs or more``."""
+    if number >= COUNT_AT_MOST:
+        return _("%(count)s jobs or more") % {"count": grouped(COUNT_AT_MOST)}
+    return ngettext("%(count)s job", "%(count)s jobs", number) % {"count": grouped(number)}
+
+
+def span(time: timedelta | None) -> str:
+    """Format a duration, rounded to whole seconds."""
+    return duration(timedelta(seconds=round((time or timedelta(0)).total_seconds())))

@@ -1,0 +1,261 @@
+"""Find what keeps workers from claiming a job, and say what to do about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from django.db import connections
+from django.db.models import QuerySet
+from django.utils.text import Truncator
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...administration.access.actors import shown
+from ...conf import get_settings
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...exceptions import UnknownJob
+from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ...store.execute import Executor
+from ...store.maintenance.partitions import CLOCK_SKEW
+from ...store.maintenance.upkeep import read_clock
+from ...store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
+from ...store.monitoring.transactions import read_only
+from ...store.monitoring.workers import Vitals, read_vitals
+from ..status.problems import COUNT_AT_MOST
+from .holds import count_jobs, explain_breaker, span
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """Everything that can delay one job, read in one transaction.
+
+    Attributes:
+        now: the server's time.
+        workers: the workers that are responsive.
+        pause: the settings of the job's queue, if it is paused.
+        breakers: the breakers that are not closed, excluding per-key ones.
+        cap: the concurrency cap of the job's tenant, if it has one.
+        locker: the session that has locked the job's row, if any.
+        ahead: how many jobs are ahead of it, up to a bound.
+        last_attempt: its latest unsuccessful attempt, if any.
+        shows_errors: include error messages, which may contain private data.
+        is_limited: the user is limited to some tenants, so hosts and operators are not named.
+    """
+
+    connection: Executor
+    now: datetime
+    vitals: Vitals
+    workers: list[JobWorker]
+    pause: QueueConfig | None
+    breakers: list[Breaker]
+    cap: TenantCap | None
+    locker: Locker | None
+    ahead: int
+    last_attempt: JobAttempt | None
+    shows_errors: bool
+    is_limited: bool
+
+    def name_of(self, worker_id: str | None) -> str | None:
+        """Hide a worker id, which contains its host name, from a user limited to some tenants."""
+        return "…" if self.is_limited else worker_id
+
+    def workers_of(self, queue: str) -> list[JobWorker]:
+        """Return the workers that serve a queue and are not draining."""
+        return [one for one in self.workers if queue in one.queues and not one.is_draining]
+
+
+def take_snapshot(
+    job: ActiveJob | CompletedJob, *, shows_errors: bool, is_limited: bool
+) -> Snapshot:
+    """Read everything that can keep a job from being claimed."""
+    settings = get_settings()
+    connection = connections[settings.database]
+    attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
+    declared = Breaker.objects.filter(keyed_by=None)
+    with read_only(connection):
+        last = attempts.first()
+        is_moved = last and (last.job_name, last.queue_name) != (job.job_name, job.queue_name)
+        if last and is_moved and last.fingerprint == NEEDS_NEWER_CODE:
+            # That a worker couldn't run it before the move says nothing about it now.
+            last = None
+        now = read_clock(connection).now
+        return Snapshot(
+            connection=connection,
+            now=now,
+            vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            # The same cutoff as in sql/observe/list_workers.sql and the admin's host list.
+            workers=list(
+                JobWorker.objects.filter(heartbeat_at__gte=now - settings.unresponsive_after)
+            ),
+            pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
+            breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
+            cap=next(iter(list_caps(connection, [job.tenant_id])), None),
+            locker=find_locker(connection, job.pk),
+            ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
+            last_attempt=last,
+            shows_errors=shows_errors,
+            is_limited=is_limited,
+        )
+
+
+def describe_workers(snapshot: Snapshot, job: ActiveJob) -> str:
+    """Return how many workers serve the queue of a job, and their free slots."""
+    workers = snapshot.workers_of(job.queue_name)
+    free = sum(worker.free_for(job.queue_name) for worker in workers)
+    text = ngettext(
+        "%(workers)s with %(free)d free slot.", "%(workers)s with %(free)d free slots.", free
+    )
+    count = ngettext("%(count)d worker", "%(count)d workers", len(workers))
+    return text % {"workers": count % {"count": len(workers)}, "free": free}
+
+
+def attempts_of(jobs: Sequence[ActiveJob | CompletedJob]) -> QuerySet[Any]:
+    """Return the attempts of jobs, with time bounds that let the planner skip partitions."""
+    attempts = JobAttempt.objects.filter(job_id__in=[job.pk for job in jobs])
+    if not jobs:
+        return attempts
+    finished = [job.completed_at for job in jobs if isinstance(job, CompletedJob)]
+    if len(finished) == len(jobs):
+        until = max(finished) + CLOCK_SKEW
+        attempts = attempts.filter(finished_at__lt=until)
+    return attempts.filter(finished_at__gt=min(job.created_at for job in jobs) - CLOCK_SKEW)
+
+
+def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if another session has locked the row of a job."""
+    locker = snapshot.locker
+    if locker is not None and snapshot.is_limited:
+        text = _("Workers are skipping job #%(job)d because its row is locked.")
+        yield text % {"job": job.pk}
+    elif locker is not None:
+        text = _(
+            "Workers are skipping job #%(job)d because its row is locked by PostgreSQL process "
+            "%(pid)d (application '%(application)s'), whose transaction has been open for "
+            "%(time)s. To terminate that session: SELECT pg_terminate_backend(%(pid)d)"
+        )
+        yield text % {
+            "job": job.pk,
+            "pid": locker.pid,
+            "application": locker.application,
+            "time": span(locker.open_for),
+        }
+
+
+def find_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if a job has expired."""
+    if job.expires_at is not None and job.expires_at <= snapshot.now and job.started_at is None:
+        text = _(
+            "Job #%(job)d expired %(time)s ago and will be cancelled. If it still needs to run, "
+            "enqueue it again."
+        )
+        yield text % {"job": job.pk, "time": span(snapshot.now - job.expires_at)}
+
+
+def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if the queue of a job is paused."""
+    queue = snapshot.pause
+    if queue is not None:
+        text = (
+            _("Queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
+            if queue.paused_by and not snapshot.is_limited
+            else _("Queue '%(queue)s' was paused %(time)s ago.")
+        )
+        values = {
+            "queue": queue.pk,
+            "actor": shown(queue.paused_by),
+            "time": span(snapshot.now - (queue.paused_at or snapshot.now)),
+        }
+        sentences = [text % values]
+        if queue.pause_reason and not snapshot.is_limited:
+            reason = Truncator(queue.pause_reason).chars(200).rstrip(".")
+            sentences.append(_("Reason: %(reason)s.") % {"reason": reason})
+        sentences.append(_("To resume it: manage.py pgjobs_resume %(queue)s") % values)
+        yield " ".join(sentences)
+
+
+def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if no worker serves the queue of a job."""
+    if not snapshot.vitals.workers:
+        yield _("No workers are running. Start one with manage.py pgjobs_worker.")
+    elif snapshot.workers_of(job.queue_name):
+        return
+    elif any(job.queue_name in worker.queues for worker in snapshot.workers):
+        text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
+        then = _("Stop draining one of them, or start another worker.")
+        yield f"{text} {then}"
+    else:
+        text = _(
+            "Queue '%(queue)s' has no workers. Start one: manage.py pgjobs_worker --queues "
+            "%(queue)s"
+        )
+        yield text % {"queue": job.queue_name}
+
+
+def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if the last worker to try a job did not recognize its name."""
+    last = snapshot.last_attempt
+    if last is not None and (last.error_class or "").endswith(f".{UnknownJob.__name__}"):
+        text = _("Worker %(worker)s could not run job #%(job)d.")
+        then = _("Deploy the code that defines the job, and restart the workers.")
+        values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
+        yield f"{text % values} {last.error_message} {then}"
+
+
+def find_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence for each breaker that would block a job."""
+    for breaker in snapshot.breakers:
+        if job.job_name in breaker.job_names:
+            yield explain_breaker(job, breaker, snapshot.now).in_words(
+                is_short=snapshot.is_limited
+            )
+
+
+def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if a job's tenant is at its concurrency cap or is being moved."""
+    cap = snapshot.cap
+    if cap is None:
+        return
+    if cap.is_held:
+        # Do not suggest raising the cap: the jobs would run while their data is being moved.
+        text = _("Tenant %(tenant)s is on hold for a move between shards.")
+        then = _("Finish the move with manage.py pgjobs_move_tenant.")
+        yield f"{text % {'tenant': job.tenant_id}} {then}"
+    elif cap.running >= cap.cap:
+        text = _(
+            "Tenant %(tenant)d is at its concurrency cap of %(jobs)s, with %(running)d running. "
+            "You can raise the cap in the admin, under Tenants."
+        )
+        yield text % {"tenant": job.tenant_id, "jobs": count_jobs(cap.cap), "running": cap.running}
+
+
+def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if other jobs will be claimed or unblocked first."""
+    if not snapshot.ahead:
+        return
+    if job.held_by and job.tenant_id:
+        text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)d.")
+    elif job.held_by:
+        text = _("Job #%(job)d is in line behind %(jobs)s.")
+    elif job.tenant_id:
+        text = _("Job #%(job)d is behind %(jobs)s of tenant %(tenant)d in queue '%(queue)s'.")
+    else:
+        text = _("Job #%(job)d is behind %(jobs)s in queue '%(queue)s'.")
+    jobs = count_jobs(snapshot.ahead)
+    yield text % {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
+
+
+def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) -> str:
+    """Say whether the workers of a job's queue have a free slot."""
+    if has_free_slot:
+        text = _(
+            "Nothing is blocking job #%(job)d, and the workers for its queue have free slots."
+        )
+        return text % {"job": job.pk}
+    text = _(
+        "All workers for queue '%(queue)s' are busy (%(workers)d of %(workers)d). Start more, or "
+        "check what they are running."
+    )
+    return text % {"queue": job.queue_name, "workers": len(snapshot.workers_of(job.queue_name))}

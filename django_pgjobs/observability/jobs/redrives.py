@@ -1,0 +1,126 @@
+"""What to know before a redrive: whether it would run the job, and whether it may repeat work."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from django.db import connections
+from django.utils.translation import gettext as _
+
+from ...administration.operations import forecasts
+from ...conf import get_settings
+from ...definitions.steps.values import Owner
+from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...models import ActiveJob, CompletedJob
+from ...models.jobs import BaseJob
+from ...states import JobStatus
+from ...store.administer import check_redrives
+from ...store.execute import JobId
+from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
+from .steps import find_failed_step, steps_of
+
+
+def warn_of_work(error_class: str | None) -> str:
+    """Warn if a handler was interrupted by this error. Otherwise return nothing."""
+    return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
+
+
+def advise_redrive(job: CompletedJob) -> str:
+    """Say how to run a dead or cancelled job again, or why a redrive wouldn't."""
+    if refusal := explain_refusal(job):
+        return refusal
+    if _is_interrupted_task(job):
+        return _(
+            "The Celery task was already running, and may have finished. Don't redrive it if its "
+            "result is SUCCESS: the tasks that follow it would run twice."
+        )
+    warning = _(forecasts.INTERRUPTED) if forecasts.was_interrupted(job) else ""
+    again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
+    if forecasts.find_lost_chord_members([JobId(job.pk)]):
+        again = _(forecasts.CHORD_LOST)
+    advice = _advise_step(job) or _advise_failed_step(job, again) or again
+    return " ".join(filter(None, (warning, _warn_of_fallback(job), advice)))
+
+
+def _warn_of_fallback(job: CompletedJob) -> str:
+    """Warn if an ``after_failed`` job has started, and so may have done this job's work."""
+    fallback = forecasts.find_started_fallbacks([job]).get(JobId(job.pk))
+    text = _("Job #%(job)d has run because this one failed. Check that before you redrive.")
+    return text % {"job": fallback} if fallback else ""
+
+
+def _advise_step(job: CompletedJob) -> str:
+    """Name the last step if it saved the failure of a job that has been redriven since."""
+    step = steps_of(job).filter(error=None).defer("result").last()
+    if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
+        return ""
+    awaited = {"batch_id" if step.kind == "batch" else "pk": step.awaited_id, "generation__gt": 0}
+    since = CompletedJob.objects.filter(**awaited, completed_at__gt=step.finished_at)
+    if not (since.exists() or ActiveJob.objects.filter(**awaited).exists()):
+        return ""
+    text = _(
+        "Step '%(step)s' has saved an outdated failure. In the admin, redrive from that step."
+    )
+    return text % {"step": step.name}
+
+
+def _advise_failed_step(job: CompletedJob, again: str) -> str:
+    """Name the step whose failure the job died of. A plain redrive repeats a recorded one."""
+    if job.status != JobStatus.DEAD or (step := find_failed_step(job)) is None:
+        return ""
+    named = _("It failed in step '%(step)s'.") % {"step": step.name}
+    if step.result is None:
+        return f"{named} {again}" if step.claim == job.claims else ""
+    with suppress(EncryptionKeyMissing, UndecodablePayload):
+        error = Owner(job.pk, job.tenant_id).unseal(step.name, step.error or "")
+        if error["classes"][0] == job.error_class:
+            then = _("A plain redrive would fail again. In the admin, redrive from a step.")
+            return f"{named} {then}"
+    return ""
+
+
+def _is_interrupted_task(job: CompletedJob) -> bool:
+    """Return whether a running Celery task was cancelled, which doesn't stop its chain."""
+    # A task that was revoked or had expired cancels its own job, with an error.
+    if job.status != JobStatus.CANCELLED or job.locked_at is None or job.error_class:
+        return False
+    return CompletedJob.objects.filter(pk=job.pk, meta__has_key="celery").exists()
+
+
+def explain_refusal(job: BaseJob) -> str:
+    """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
+    connection = connections[get_settings().database]
+    check = next(iter(check_redrives(connection, [JobId(job.pk)])), None)
+    if check is None:
+        return ""
+    if check.is_erased:
+        return _(forecasts.ERASED)
+    if unmet := find_unmet(connection, [job.pk], manual=True):
+        failed_id = unmet[check.id]
+        parents = check_redrives(connection, [failed_id] if failed_id else [])
+        if not parents or any(one.is_erased or one.holder_id for one in (check, *parents)):
+            then = _("To run it anyway, enqueue it again.")
+        elif find_unmet(connection, [job.pk]):
+            then = _("It comes back with job #%(job)d.")
+        else:
+            then = _("Redrive job #%(job)d first.")
+        return _(forecasts.UNMET) + " " + then % {"job": failed_id}
+    if check.holder_id:
+        text = (
+            _("A superseded job can't be redriven. The latest job with its key is #%(job)d.")
+            if check.is_superseded
+            else _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
+        )
+        return text % {"job": check.holder_id}
+    if fallback := find_busy_fallbacks(connection, [job.pk]).get(check.id):
+        text = _("Its fallback, job #%(job)d, is under way, so it can't be redriven now.")
+        return text % {"job": fallback}
+    return ""
+
+
+def find_failed_parent(job: BaseJob) -> int | None:
+    """Return the id of a job whose failure has cancelled this one, and still would."""
+    if job.status != JobStatus.CANCELLED:
+        return None
+    failed = find_unmet(connections[get_settings().database], [job.pk], manual=True)
+    return next(iter(failed.values()), None)

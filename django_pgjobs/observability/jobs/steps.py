@@ -1,0 +1,100 @@
+"""The steps of a job, and what a suspended job is waiting for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any, Final
+
+from django.db.models import Exists, OuterRef, QuerySet
+from django.db.models.functions import Coalesce
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...models import ActiveJob
+from ...models.jobs import BaseJob
+from ...models.steps import JobMessage, JobStep
+from ...models.waits import current_waits
+from ...states import JobStatus
+from ...suggestions import find_misspelled
+from ..status.stalls import describe_misnamed
+from .holds import Hold, span
+
+_WAITS: Final = {
+    "sleep": gettext_lazy("Sleeping in step '%(name)s'"),
+    "receive": gettext_lazy("Waiting for the message '%(name)s'"),
+    "job": gettext_lazy("Waiting for job #%(id)s"),
+    "batch": gettext_lazy("Waiting for batch #%(id)s"),
+}
+
+
+def steps_of(job: BaseJob) -> QuerySet[JobStep]:
+    """Return the steps of a job, in the order in which it reached them."""
+    return JobStep.objects.filter(job_id=job.pk).order_by("position")
+
+
+def find_waits(jobs: Iterable[BaseJob]) -> dict[int, JobStep]:
+    """Return the first step that each suspended job is waiting in, by job id."""
+    ids = [job.pk for job in jobs if job.status == JobStatus.RETRYABLE]
+    return {step.job_id: step for step in current_waits(job_id__in=ids).order_by("-position")}
+
+
+def find_wait(job: BaseJob) -> JobStep | None:
+    """Return the step that a job is waiting in, or None if it is not suspended."""
+    return find_waits([job]).get(job.pk)
+
+
+def unread_messages(job: BaseJob) -> QuerySet[Any]:
+    """Return the messages that a job has not received, each with the name it was ``sent_as``."""
+    readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
+    sent = JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
+    readers = readers.alias(read=Coalesce("message", "name")).filter(read=OuterRef("name"))
+    unread = sent.filter(~Exists(readers))
+    named: QuerySet[Any] = unread.annotate(sent_as=Coalesce("topic", "name"))
+    return named
+
+
+def topics_of(wait: JobStep) -> list[str]:
+    """Return the names of the messages that end a wait."""
+    return wait.topics or [wait.name]
+
+
+def find_failed_step(job: BaseJob) -> JobStep | None:
+    """Return the step of a job that failed last, if any."""
+    return steps_of(job).filter(error__isnull=False).order_by("finished_at").last()
+
+
+def describe_wait(wait: JobStep) -> str:
+    """Say what a suspended job is waiting for, without a period at the end."""
+    return str(_WAITS[wait.kind]) % {"name": "' / '".join(topics_of(wait)), "id": wait.awaited_id}
+
+
+def describe_deadline(wait: JobStep, now: datetime) -> str:
+    """Say when a wait ends if nothing happens."""
+    if wait.deadline is None:
+        return _("It has no timeout.")
+    text = (
+        _("It wakes up in %(time)s.") if wait.kind == "sleep" else _("It times out in %(time)s.")
+    )
+    return text % {"time": span(max(wait.deadline, now) - now)}
+
+
+def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
+    """Explain why a job is suspended, and which job has to finish first."""
+    text = _("Job #%(job)d: %(wait)s.") % {"job": job.pk, "wait": describe_wait(wait)}
+    first, is_over = None, False
+    if wait.kind == "receive":
+        is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
+        names = unread_messages(job).values_list("sent_as", flat=True).distinct()
+        for name in () if is_over else names[:20]:
+            if meant := find_misspelled(name, topics_of(wait)):
+                text += f" {describe_misnamed(name, meant)}"
+    elif wait.is_watched:
+        # What it waits for is on this shard.
+        awaited = {"batch_id" if wait.kind == "batch" else "id": wait.awaited_id}
+        jobs = ActiveJob.objects.filter(**awaited).order_by("id")
+        first = jobs.values_list("id", flat=True).first()
+        is_over = first is None
+    then = _("The wait is over, and it will continue within seconds.")
+    then = then if is_over else describe_deadline(wait, now)
+    return Hold(f"{text} {then}", job_id=first, is_over=is_over)

@@ -1,0 +1,1 @@
+"""The health check, and the problems that it reports."""

@@ -1,0 +1,87 @@
+"""Causes and symptoms: fold each problem into the one at its root, and rank what remains."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Final
+
+from django.utils.translation import ngettext
+
+from ..database.findings import grouped
+from .problems import Kind, Problem, key_of
+
+#: The first part of the key of a problem that stands for several.
+MORE: Final = "more"
+
+#: One bad deploy can cause hundreds of each of these.
+_NUMEROUS: Final = (Kind.DEAD_JOBS, Kind.UNKNOWN_JOB, Kind.UNRESPONSIVE_WORKER, Kind.LATE_SCHEDULE)
+
+
+def fold(problems: Iterable[Problem]) -> list[Problem]:
+    """Return the root causes, each with its symptoms as ``consequences``, the most urgent first.
+
+    A problem whose cause is not among ``problems`` is a cause itself, so nothing is ever hidden.
+    Of several problems with one key, the first stands for the others.
+    """
+    every = list(problems)
+    by_key = {problem.key: problem for problem in reversed(every)}
+    symptoms: defaultdict[str, list[Problem]] = defaultdict(list)
+    roots = []
+    for problem in every:
+        root = _root_of(by_key[problem.key], by_key)
+        if root is problem:
+            roots.append(problem)
+        else:
+            symptoms[root.key].append(problem)
+    return sorted((_with(root, symptoms[root.key]) for root in roots), key=rank)
+
+
+def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
+    """Keep ``most`` problems of each numerous kind, followed by one that counts the others."""
+    kept = list(problems)
+    for kind in _NUMEROUS:
+        positions = [at for at, one in enumerate(kept) if one.kind is kind][most:]
+        if positions:
+            others = [kept.pop(at) for at in reversed(positions)][::-1]
+            kept.insert(positions[0], _summary(others, most))
+    return kept
+
+
+def _summary(others: list[Problem], named: int) -> Problem:
+    text = ngettext(
+        "And %(count)s more problem of this kind.",
+        "And %(count)s more problems of this kind.",
+        len(others),
+    )
+    texts = [one.text for one in others[:named]] + ["…"] * (len(others) > named)
+    return Problem(
+        text % {"count": grouped(len(others))},
+        " ".join(texts),
+        subject=others[0].subject,
+        is_error=any(one.is_error for one in others),
+        kind=others[0].kind,
+        key=key_of(MORE, others[0].kind),
+    )
+
+
+def rank(problem: Problem) -> tuple[bool, int]:
+    """Return the sort key of a problem: errors first, then in the order of ``Kind``."""
+    return not problem.is_error, list(Kind).index(problem.kind)
+
+
+def _root_of(problem: Problem, by_key: Mapping[str, Problem]) -> Problem:
+    path = [problem.key]
+    while problem.cause in by_key:
+        if problem.cause in path:
+            # Every problem that leads into a cycle must choose the same member of it.
+            return by_key[min(path[path.index(problem.cause) :])]
+        problem = by_key[problem.cause]
+        path.append(problem.key)
+    return problem
+
+
+def _with(cause: Problem, symptoms: list[Problem]) -> Problem:
+    is_error = any(problem.is_error for problem in (cause, *symptoms))
+    return replace(cause, is_error=is_error, consequences=tuple(sorted(symptoms, key=rank)))

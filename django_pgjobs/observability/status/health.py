@@ -1,0 +1,398 @@
+"""Health check: the state of queues, workers and maintenance, and a list of problems."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import cached_property
+from typing import Any, Final
+
+import psycopg
+
+from ...conf import PgJobsSettings
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...gate_names import LIMIT
+from ...schedule_policies import ON_TIME
+from ...store.breakers import BreakerState, read_breakers
+from ...store.execute import Executor
+from ...store.maintenance.database_state import DatabaseState, read_database_state
+from ...store.maintenance.epochs import Epochs, read_epochs
+from ...store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
+from ...store.monitoring.disruptions import (
+    ClockStall,
+    ServerMode,
+    list_clock_stalls,
+    read_server_mode,
+)
+from ...store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, list_refused_jobs
+from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
+from ...store.monitoring.mutes import list_muted_errors
+from ...store.monitoring.queues import QueueState, read_queues, read_waits
+from ...store.monitoring.stuck import BlockedJobs, Failures
+from ...store.monitoring.transactions import read_now, read_only
+from ...store.monitoring.undone import list_expired_jobs
+from ...store.monitoring.workers import (
+    UnresponsiveWorker,
+    Vitals,
+    list_unresponsive_workers,
+    read_vitals,
+)
+from ...store.pauses import JobPauseState, read_job_pauses
+from ...store.schedules import LateSchedule, list_late_schedules
+from ...store.shards.ids import list_held_tenants
+from .causes import capped, fold
+from .disruptions import blame_server, problems_of_clock
+from .job_problems import (
+    dead_jobs_problem,
+    late_tenant_jobs,
+    problems_of_queues,
+    unrunnable_jobs_problem,
+)
+from .lateness import (
+    REFUSED_WITHIN,
+    Backlog,
+    declared_name,
+    is_dependency,
+    is_late,
+    read_backlog,
+    read_blocked,
+)
+from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
+from .mutes import is_muted
+from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
+from .roots import Tracer
+from .site_problems import (
+    STRAYS_AT_MOST,
+    late_schedule_problem,
+    problems_of_breakers,
+    problems_of_database,
+    problems_of_maintenance,
+    problems_of_partitions,
+    tenant_move_problem,
+    unresponsive_worker_problem,
+)
+from .stalls import Stalls, read_stalls, with_stalls
+from .stuck_problems import blocked_problem, missing_job_problem
+
+#: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
+READ_AT_MOST: Final = 1_000
+
+#: How long a dead job is reported as a problem, unless it is redriven.
+DEAD_WITHIN: Final = timedelta(days=1)
+
+
+# No slots, because cached_property needs a __dict__.
+@dataclass(frozen=True, kw_only=True)
+class Symptoms:
+    """The data from which problems are derived. Job counts stop at an upper bound.
+
+    Attributes:
+        queues: the queues that have jobs, are paused, or have a worker.
+        vitals: the state of the workers and the maintenance process.
+        strays: for each history table, the rows in its default partition; None if that is missing.
+        late: schedules that are overdue or cannot fire, the most overdue first.
+        breakers: the circuit breakers that jobs declare.
+        held: the jobs that each breaker blocks, by breaker name.
+        dead: recently dead jobs, grouped by error, muted or not.
+        refused: jobs that no worker can run.
+        silent: workers that have jobs in flight and have missed heartbeats.
+        database: the last database check by the maintenance process; None before the first.
+        moving: for each tenant on hold for a move between shards, how long it has been held.
+        backlog: the blocked, running and failing work that may be late.
+        losses: the jobs that were cancelled although no one asked for that.
+        stalled: the jobs that are never overdue, yet may make no progress.
+        pauses: the job names that are paused.
+        muted: for each muted fingerprint, its dead jobs when it was muted.
+        slow_limits: the limits that are slow on purpose.
+        mode: whether the database accepts writes.
+        stalls: what is waiting because the server's clock was set back.
+    """
+
+    queues: list[QueueState]
+    vitals: Vitals
+    strays: dict[str, int | None]
+    late: list[LateSchedule]
+    breakers: list[BreakerState]
+    held: dict[str, HeldJobs]
+    dead: list[DeadJobs]
+    refused: list[RefusedJobs]
+    silent: list[UnresponsiveWorker]
+    database: DatabaseState | None
+    moving: dict[int, timedelta]
+    backlog: Backlog
+    losses: Losses
+    stalled: Stalls
+    pauses: list[JobPauseState]
+    muted: dict[str, int]
+    slow_limits: Collection[str]
+    mode: ServerMode
+    stalls: list[ClockStall]
+
+    @cached_property
+    def problems(self) -> list[Problem]:
+        """The causes to show. Where a kind has too many, one problem counts the others."""
+        return capped(self.causes)
+
+    @cached_property
+    def causes(self) -> list[Problem]:
+        """The causes, with their symptoms as consequences, errors first; empty if all is well."""
+        return fold(blame_server(self.mode, self._every_problem))
+
+    @cached_property
+    def ongoing(self) -> frozenset[str]:
+        """The keys of everything that is still wrong, including symptoms and muted errors.
+
+        A job that has failed stays in it until it succeeds, even between two streaks of failures.
+        So does a queue with pending jobs and no workers, even before they are late.
+        """
+        failing = [one for one in self.backlog.failures if one.jobs and one.streak]
+        errors: list[DeadJobs | Failures] = [*self.dead, *failing]
+        unserved = [one for one in self.queues if one.pending and not one.workers]
+        return frozenset(problem.key for problem in self._every_problem) | {
+            *(key_of("error", one.job_name, one.fingerprint or "") for one in errors),
+            *(key_of("queue", one.queue_name) for one in unserved),
+        }
+
+    @cached_property
+    def _every_problem(self) -> list[Problem]:
+        backlog, dead = self.backlog, _unmuted(self.dead, self.muted)
+        latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
+        late = filter(is_late, backlog.blocked)
+        gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
+        problems = [
+            *problems_of_queues(self.queues, self.vitals, gated),
+            *(
+                dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
+                for one in dead
+            ),
+            # A schedule comes before its jobs: moving them wouldn't stop it from adding more.
+            *map(missing_job_problem, backlog.missing),
+            *map(unrunnable_jobs_problem, self.refused),
+            *problems_of_maintenance(self.vitals),
+            *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
+            *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
+            *problems_of_breakers(self.breakers, self.held, backlog.failures),
+            *problems_of_partitions(self.strays, self.vitals),
+            *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
+            *problems_of_database(self.database),
+            *problems_of_clock(self.stalls),
+        ]
+        known = {problem.key for problem in problems}
+        traced = Tracer(
+            backlog,
+            others=problems,
+            queues=self.queues,
+            breakers=[one for one in self.breakers if key_of("breaker", one.name) in known],
+            pauses=self.pauses,
+            muted={
+                one.fingerprint
+                for one in backlog.failures
+                if is_muted(one.fingerprint, 0, self.muted)
+            },
+            slow_limits=self.slow_limits,
+        ).problems()
+        lost = problems_of_losses(self.losses, self.queues, {one.key for one in traced})
+        return [*with_stalls(traced, self.stalled), *lost]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Health(Symptoms):
+    """The state of a deployment: its symptoms, plus more figures for monitoring.
+
+    Attributes:
+        epochs: the epochs of the claim index, and the xmin horizon.
+        waiting: how many jobs are waiting for each limit, up to a bound.
+    """
+
+    epochs: Epochs
+    waiting: dict[str, int]
+
+    @property
+    def blocked_for(self) -> dict[str, timedelta]:
+        """By queue, how long the oldest job at a limit, group, breaker or pause has been due."""
+        shortest_first = reversed(self.backlog.blocked)
+        return {one.queue_name: one.age for one in shortest_first if not is_dependency(one.gate)}
+
+    def held_by(self, breaker: BreakerState) -> HeldJobs:
+        """Return the jobs that a breaker blocks."""
+        return self.held.get(breaker.name, HeldJobs(breaker.name, 0))
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return plain values for JSON, with durations in seconds."""
+        return {
+            **problems_as_dict(self.problems),
+            "blocked": [
+                {"queue": queue, "oldest_blocked_age_seconds": age.total_seconds()}
+                for queue, age in self.blocked_for.items()
+            ],
+            "queues": [_queue_as_dict(queue) for queue in self.queues],
+            "vitals": dataclasses.asdict(self.vitals)
+            | {"strays": sum(rows or 0 for rows in self.strays.values())},
+            "strays": self.strays,
+            "breakers": [
+                _breaker_as_dict(breaker) | {"held": self.held_by(breaker).jobs}
+                for breaker in self.breakers
+            ],
+            "limits": [{"limit": name, "waiting": jobs} for name, jobs in self.waiting.items()],
+            "epochs": dataclasses.asdict(self.epochs)
+            | {"live": self.epochs.epoch - self.epochs.epoch_low + 1 + self.epochs.kept},
+            "late_schedules": [_schedule_as_dict(schedule) for schedule in self.late],
+        }
+
+
+def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Health:
+    """Return the state of the queues, workers and maintenance process, and their problems."""
+    with read_only(connection):
+        return Health(
+            **vars(read_symptoms(connection, settings)),
+            epochs=read_epochs(connection),
+            waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
+        )
+
+
+def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
+    """Return the data from which problems are derived, read in one transaction."""
+    with read_only(connection):
+        defaults, now = measure_defaults(connection), read_now(connection)
+        return Symptoms(
+            queues=read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
+            vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            strays={
+                table: defaults[table]
+                and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
+                for table in PARTITIONED
+            },
+            late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
+            # There can be many per-key breakers, so leave out the closed ones.
+            breakers=[
+                breaker
+                for breaker in read_breakers(connection)
+                if breaker.keyed_by is None or breaker.state != "closed"
+            ],
+            held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
+            dead=_read_dead_jobs(connection),
+            refused=list_refused_jobs(
+                connection,
+                fingerprint=NEEDS_NEWER_CODE,
+                within=REFUSED_WITHIN,
+                most=COUNT_AT_MOST,
+                limit=READ_AT_MOST,
+            ),
+            silent=list_unresponsive_workers(
+                connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
+            ),
+            database=read_database_state(connection),
+            moving=list_held_tenants(connection),
+            backlog=read_backlog(connection, now, settings.expected_waits),
+            losses=read_losses(connection, now, settings.expected_cancellations),
+            stalled=read_stalls(connection, now, settings.expected_waits),
+            pauses=read_job_pauses(connection),
+            muted=list_muted_errors(connection, release=settings.current_release),
+            slow_limits=settings.slow_limits,
+            mode=read_server_mode(connection),
+            stalls=list_clock_stalls(connection),
+        )
+
+
+def read_problems_of_tenants(
+    connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
+) -> list[Problem]:
+    """Return the problems that a user limited to some tenants sees: late and lost jobs."""
+    with read_only(connection):
+        queues = read_queues(connection, limit=1, unresponsive_after=settings.unresponsive_after)
+        waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
+        blocked = read_blocked(connection, tenants)
+        muted = list_muted_errors(connection, release=settings.current_release)
+        dead = _unmuted(_read_dead_jobs(connection, tenants), muted)
+        since = read_now(connection) - DEAD_WITHIN
+        expired = list_expired_jobs(connection, since=since, most=COUNT_AT_MOST, tenants=tenants)
+    by_queue = {wait.queue_name: wait for wait in waits}
+    late = [
+        late_tenant_jobs(wait, queue.target)
+        for queue in queues
+        if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
+    ]
+    late_at_gates: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+    for jobs in blocked:
+        is_slow = jobs.gate.startswith(LIMIT) and declared_name(jobs.gate) in settings.slow_limits
+        if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
+            late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
+    stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
+    lost = [one for one in expired if one.job_name not in settings.expected_cancellations]
+    return capped([*late, *stuck, *map(dead_jobs_problem, dead), *map(expired_jobs_problem, lost)])
+
+
+def read_queue_states(
+    connection: Executor, *, unresponsive_after: timedelta, queue: str | None = None
+) -> list[QueueState]:
+    """Return the state of each queue, or only of ``queue``, including its wait time.
+
+    Workers that were last seen more than ``unresponsive_after`` ago are not counted.
+    """
+    with read_only(connection):
+        states = read_queues(
+            connection, limit=COUNT_AT_MOST, unresponsive_after=unresponsive_after, queue=queue
+        )
+        waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
+    by_queue = {wait.queue_name: wait for wait in waits}
+    return [
+        dataclasses.replace(
+            state,
+            oldest_pending_age=wait.age,
+            oldest_ungated_age=wait.ungated_age,
+            tenants=wait.tenants,
+        )
+        if (wait := by_queue.get(state.queue_name))
+        else state
+        for state in states
+    ]
+
+
+def _read_dead_jobs(
+    connection: Executor, tenants: Collection[int] | None = None
+) -> list[DeadJobs]:
+    return list_dead_jobs(
+        connection, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST, tenants=tenants
+    )
+
+
+def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
+    return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
+
+
+def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:
+    return {
+        "schedule": schedule.name,
+        "tenant": schedule.tenant_id,
+        "due_at": schedule.due_at.isoformat(),
+        "late_by_seconds": schedule.late_by.total_seconds(),
+        "problem": schedule.problem,
+    }
+
+
+def _breaker_as_dict(breaker: BreakerState) -> dict[str, Any]:
+    return {
+        "breaker": breaker.name,
+        "state": breaker.state,
+        "reason": breaker.reason,
+        "successes": breaker.successes,
+        "failures": breaker.failures,
+    }
+
+
+def _queue_as_dict(queue: QueueState) -> dict[str, Any]:
+    age = queue.oldest_pending_age
+    return {
+        "queue": queue.queue_name,
+        "is_paused": queue.is_paused,
+        "pending": queue.pending,
+        "running": queue.running,
+        "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
+        "target_seconds": queue.target.total_seconds(),
+        "tenants": queue.tenants,
+        "workers": queue.workers,
+        "slots": queue.slots,
+    }

@@ -1,0 +1,259 @@
+"""Problems with jobs: late queues, dead jobs, and jobs that no worker can run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import timedelta
+from typing import Final
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...administration.access.actors import shown
+from ...definitions.registry import registry
+from ...exceptions import StorageUnavailable
+from ...store.monitoring.errors import DeadJobs, RefusedJobs
+from ...store.monitoring.queues import QueueState, QueueWait
+from ...store.monitoring.stuck import Failures
+from ...store.monitoring.workers import Vitals
+from ...suggestions import nearest
+from ..durations import duration
+from ..jobs.redrives import warn_of_work
+from .lateness import is_unknown_job
+from .problems import Kind, Problem, Subject, counted, describe, key_of
+
+#: Workers discover a new queue within seconds and report it in their next heartbeat.
+UNSERVED_AFTER: Final = timedelta(minutes=1)
+
+
+def problems_of_queues(
+    queues: Sequence[QueueState], vitals: Vitals, gated: Collection[str] = ()
+) -> Iterator[Problem]:
+    """Yield a problem for each queue whose jobs have waited too long.
+
+    The queues in ``gated`` have late jobs at a limit or in a group. Each of those is pending for
+    a moment once it is unblocked, which doesn't mean that the queue lacks workers.
+    """
+    waits = [(queue, queue.oldest_pending_age) for queue in queues]
+    waiting = [(queue, age) for queue, age in waits if age is not None]
+    for queue, age in waiting:
+        if queue.is_paused and age > queue.target:
+            yield _paused_queue(queue, age)
+    unpaused = [(queue, age) for queue, age in waiting if not queue.is_paused]
+    if unpaused and not vitals.workers:
+        # One problem covers all queues, because the fix is the same.
+        yield describe(
+            _("Jobs are pending, but no workers are running."),
+            _("Start one with manage.py pgjobs_worker."),
+            kind=Kind.NO_WORKERS,
+            is_error=True,
+            # The queues' counts can't be combined, because a tenant may use several.
+            tenants=0 if unpaused[1:] else unpaused[0][0].tenants,
+            age=max(age for _queue, age in unpaused),
+        )
+        return
+    for queue, age in unpaused:
+        if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
+            close = nearest(queue.queue_name, [one.queue_name for one in queues if one.workers])
+            yield (
+                _draining_queue(queue, age)
+                if queue.draining
+                else _unserved_queue(queue, age, close)
+            )
+            continue
+        wait = queue.oldest_ungated_age if queue.queue_name in gated else age
+        if wait is not None and wait > queue.target:
+            yield _late_queue(queue, wait)
+
+
+def _of_queue(
+    queue: QueueState, age: timedelta, *sentences: str, kind: Kind, subject: Subject
+) -> Problem:
+    """Return an error about a queue whose oldest job has waited for ``age``."""
+    name, tenants = queue.queue_name, queue.tenants
+    return describe(
+        *sentences,
+        kind=kind,
+        key=key_of("queue", name),
+        subject=subject,
+        name=name,
+        is_error=True,
+        tenants=tenants,
+        age=age,
+    )
+
+
+def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
+    text = ngettext(
+        "Queue '%(queue)s' is paused, and %(jobs)s job is pending.",
+        "Queue '%(queue)s' is paused, and %(jobs)s jobs are pending.",
+        queue.pending,
+    )
+    by = _("Paused by %(actor)s %(time)s ago.")
+    paused = by if queue.paused_by else _("Paused %(time)s ago.")
+    time = duration(queue.paused_for or timedelta(0))
+    return _of_queue(
+        queue,
+        age,
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        paused % {"actor": shown(queue.paused_by), "time": time},
+        f"“{queue.pause_reason}”" if queue.pause_reason else "",
+        _("Resume the queue when it is safe to run its jobs."),
+        kind=Kind.PAUSED_QUEUE,
+        subject=Subject.PAUSED_QUEUE,
+    )
+
+
+def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Problem:
+    text = ngettext(
+        "Queue '%(queue)s' has no workers, and %(jobs)s job is pending.",
+        "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
+        queue.pending,
+    )
+    return _of_queue(
+        queue,
+        age,
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        _("Did you mean %(name)s?") % {"name": repr(close)} if close else "",
+        _("Start a worker with --queues %(queue)s, or without --queues to serve all queues.")
+        % {"queue": queue.queue_name},
+        _("If the name is a mistake: manage.py pgjobs_move --queue %(queue)s --to-queue NAME")
+        % {"queue": queue.queue_name},
+        kind=Kind.UNSERVED_QUEUE,
+        subject=Subject.UNSERVED_QUEUE,
+    )
+
+
+def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
+    text = ngettext(
+        "All workers for queue '%(queue)s' are draining, and %(jobs)s job is pending.",
+        "All workers for queue '%(queue)s' are draining, and %(jobs)s jobs are pending.",
+        queue.pending,
+    )
+    return _of_queue(
+        queue,
+        age,
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        _("Stop draining one of them, or start another worker."),
+        kind=Kind.UNSERVED_QUEUE,
+        subject=Subject.DRAINS,
+    )
+
+
+def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
+    """Report late jobs to a user who is limited to some tenants, without naming workers."""
+    return describe(
+        _waiting(wait.queue_name, wait.age, target),
+        _("Open a job to see what it is waiting for."),
+        kind=Kind.LATE_QUEUE,
+        key=key_of("queue", wait.queue_name),
+        subject=Subject.PENDING_JOBS,
+        name=wait.queue_name,
+        is_error=True,
+        tenants=wait.tenants,
+        age=wait.age,
+    )
+
+
+def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
+    text = _("Jobs in queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
+    return text % {"queue": queue, "time": duration(age), "target": duration(target)}
+
+
+def _late_queue(queue: QueueState, age: timedelta) -> Problem:
+    full = _("All worker slots are busy (%(slots)s in total). Start more workers.")
+    free = _(
+        "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
+    )
+    return _of_queue(
+        queue,
+        age,
+        _waiting(queue.queue_name, age, queue.target),
+        full % {"slots": queue.slots} if queue.running >= queue.slots else free,
+        kind=Kind.LATE_QUEUE,
+        subject=Subject.QUEUE,
+    )
+
+
+def error_name(error_class: str | None) -> str:
+    """Return the name of an exception class without its module."""
+    return (error_class or _("unknown error")).rpartition(".")[2]
+
+
+def in_release(release: str) -> str:
+    """Return a sentence that names the release of a worker's code; empty if it is unknown."""
+    return release and _("Release: %(release)s.") % {"release": release}
+
+
+def renamed_job_advice(name: str) -> str:
+    """Say what to do about waiting jobs with a name that no job has."""
+    text = _(
+        'If the job was renamed, declare it with former_names=["%(name)s"], or move the waiting '
+        "jobs: manage.py pgjobs_move --job %(name)s --to-job NAME"
+    )
+    advice = text % {"name": name}
+    if any(one.is_foreign for one in registry):
+        advice += " " + _("For a Celery task, declare it under its old name instead.")
+    return advice
+
+
+def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job is dead: %(error)s.",
+        "%(jobs)s %(name)s jobs are dead: %(error)s.",
+        jobs.jobs,
+    )
+    count, error = counted(jobs.jobs, has_more=jobs.has_more), error_name(jobs.error_class)
+    return describe(
+        text % {"jobs": count, "name": jobs.job_name, "error": error},
+        _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
+        if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
+        else "",
+        in_release(latest.release) if latest else "",
+        *_advice_on_dead_jobs(jobs),
+        kind=Kind.DEAD_JOBS,
+        key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
+        message=latest.message if latest else "",
+        subject=Subject.DEAD_JOBS,
+        name=jobs.fingerprint or "",
+        is_error=True,
+        tenants=jobs.tenants,
+        age=jobs.first_age,
+    )
+
+
+def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
+    if not jobs.is_redrivable:
+        text = _(
+            "A redrive would run nothing: the arguments were erased, or a duplicate has "
+            "completed. To dismiss this problem, purge the dead jobs."
+        )
+        return [text]
+    text = ngettext(
+        "Fix the cause, then redrive the job.", "Fix the cause, then redrive the jobs.", jobs.jobs
+    )
+    return [text, warn_of_work(jobs.error_class)]
+
+
+def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job is waiting for a worker that can run it.",
+        "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",
+        jobs.jobs,
+    )
+    return describe(
+        text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
+        # A worker's message about an unknown name goes on to list every name that it knows.
+        jobs.reason.partition(" Check that its app")[0],
+        _("Fix the storage for large arguments. The jobs will then continue automatically.")
+        if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
+        else _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
+        renamed_job_advice(jobs.job_name) if is_unknown_job(jobs.error_class) else "",
+        kind=Kind.UNKNOWN_JOB,
+        key=key_of("job", jobs.job_name),
+        subject=Subject.JOB,
+        name=jobs.job_name,
+        is_error=True,
+        tenants=jobs.tenants,
+        age=jobs.age,
+    )

@@ -1,0 +1,177 @@
+"""Lateness: which unfinished jobs are late, and the data needed to say why.
+
+A job is late when it has been due for longer than its queue's target, whatever holds it. A running
+job is late when it has run for far longer than usual. A job that depends on others is late only
+if one of those is late or failing: until then it isn't its turn.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
+from typing import Final
+
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.registry import registry
+from ...exceptions import UnknownJob
+from ...gate_names import BATCH, JOB, LIMIT
+from ...states import JobStatus
+from ...store.execute import Executor
+from ...store.monitoring import stuck
+from ...store.monitoring.jobs import UsualTime, read_usual_times
+from ...store.monitoring.queues import TARGET
+from .problems import COUNT_AT_MOST
+
+#: Bounds on what one check reads.
+GATES_EACH: Final = 500
+BLOCKERS_EACH: Final = 10
+_ATTEMPTS_EACH: Final = 200
+ROWS_AT_MOST: Final = 1_000
+
+#: How far back to read failures and finished members, and the run times of a weekly job.
+RECENT: Final = timedelta(days=1)
+USUAL_WITHIN: Final = timedelta(days=8)
+
+#: Workers retry a job that their code cannot run at least this often.
+REFUSED_WITHIN: Final = timedelta(minutes=15)
+
+#: A job that reports progress and has no history may run this long.
+_WITH_PROGRESS: Final = timedelta(hours=1)
+
+#: This many failures of one job, or skips of one schedule, are no longer chance.
+_REPEATEDLY: Final = 3
+
+#: Failures in a row, across the jobs of a name, that count after a minute, and at once.
+_STREAK: Final = 5
+_LONG_STREAK: Final = 100
+_STREAK_FOR: Final = timedelta(minutes=1)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Backlog:
+    """The unfinished work that is not pending and may be late.
+
+    Attributes:
+        blocked: the blocked jobs that are due, late or not.
+        blockers: by gate, the jobs that keep late jobs, batches and schedules waiting.
+        limits: by name, the limits that have late jobs.
+        usual: by name, the usual run times of the jobs in ``runs``.
+        missing: the names that schedules enqueue, and that no job has.
+    """
+
+    blocked: list[stuck.BlockedJobs] = field(default_factory=list)
+    blockers: dict[str, list[stuck.Blocker]] = field(default_factory=dict)
+    limits: dict[str, stuck.LimitRule] = field(default_factory=dict)
+    runs: list[stuck.LongRun] = field(default_factory=list)
+    usual: dict[str, UsualTime] = field(default_factory=dict)
+    failures: list[stuck.Failures] = field(default_factory=list)
+    batches: list[stuck.QuietBatch] = field(default_factory=list)
+    skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
+    missing: list[stuck.ScheduledName] = field(default_factory=list)
+
+
+def read_backlog(connection: Executor, now: datetime, expected_waits: Collection[str]) -> Backlog:
+    """Read the backlog. The number of rows read is bounded, however many jobs there are."""
+    since = now - RECENT
+    blocked = read_blocked(connection)
+    runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
+    batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
+    skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
+    failures = stuck.list_failures(connection, since=since, most=_ATTEMPTS_EACH, limit=GATES_EACH)
+    gates = {
+        *(jobs.gate for jobs in blocked if is_late(jobs)),
+        *(f"{BATCH}{batch.id}" for batch in batches),
+        *(f"{JOB}{schedule.job_id}" for schedule in skipped),
+    }
+    blockers = defaultdict(list)
+    for job in stuck.list_blockers(connection, gates, most=BLOCKERS_EACH):
+        is_excused = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
+        blockers[job.gate].append(replace(job, has_lingered=False) if is_excused else job)
+    names = {run.job_name for run in runs}
+    limits = {declared_name(gate) for gate in gates if gate.startswith(LIMIT)}
+    scheduled = stuck.list_scheduled_names(connection, limit=ROWS_AT_MOST)
+    return Backlog(
+        blocked=blocked,
+        blockers=dict(blockers),
+        limits={rule.name: rule for rule in stuck.list_limit_rules(connection, limits)},
+        runs=runs,
+        usual=read_usual_times(connection, names, most=100, within=USUAL_WITHIN),
+        failures=failures,
+        batches=batches,
+        skipped=skipped,
+        missing=[one for one in scheduled if _is_missing(one.job_name, failures)],
+    )
+
+
+def read_blocked(
+    connection: Executor, tenants: Collection[int] | None = None
+) -> list[stuck.BlockedJobs]:
+    """Return the blocked jobs that are due, the longest wait first."""
+    return stuck.list_blocked_jobs(
+        connection, gates_each=GATES_EACH, most=COUNT_AT_MOST, tenants=tenants
+    )
+
+
+def is_late(jobs: stuck.BlockedJobs) -> bool:
+    """Return whether blocked jobs have been due for longer than their target."""
+    return jobs.age > jobs.target
+
+
+def is_dependency(gate: str) -> bool:
+    """Return whether the jobs at a gate wait for a parent job or a batch."""
+    return gate.startswith((JOB, BATCH))
+
+
+def declared_name(gate: str) -> str:
+    """Return the name of a gate's limit or breaker, without its key."""
+    return gate.partition(" ")[2].partition("/")[0]
+
+
+def longest_run(run: stuck.LongRun, usual: UsualTime | None) -> timedelta:
+    """Return how long a job may run before it counts as late."""
+    if usual is not None:
+        return max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
+    definition = registry.find(run.job_name)
+    if definition is not None and definition.timeout is not None:
+        return max(run.target, definition.timeout)
+    return max(run.target, _WITH_PROGRESS) if run.has_progress else run.target
+
+
+def keeps_failing(failures: stuck.Failures) -> bool:
+    """Return whether one job has failed repeatedly, or all jobs with the name do."""
+    if not failures.jobs:
+        return False
+    without_success = min(failures.age, failures.success_age or failures.age)
+    return (
+        (failures.attempts >= _REPEATEDLY and failures.age > failures.target)
+        or (failures.streak >= _STREAK and without_success > min(failures.target, _STREAK_FOR))
+        or failures.streak >= _LONG_STREAK
+    )
+
+
+def is_unknown_job(error_class: str | None) -> bool:
+    """Return whether a worker refused a job because it doesn't know the name."""
+    return (error_class or "").endswith(f".{UnknownJob.__name__}")
+
+
+def _is_missing(name: str, failures: Collection[stuck.Failures]) -> bool:
+    """Return whether no job has this name.
+
+    That this process doesn't know the name isn't enough, because it may belong to another code
+    base. Either this process has the job's module, or a worker has refused the job.
+    """
+    if registry.find(name) is not None:
+        return False
+    module = name.rpartition(".")[0]
+    # The names of Celery tasks are often chosen, so they say nothing about modules.
+    own = (known for one in registry if not one.is_foreign for known in one.names)
+    if module and any(known.rpartition(".")[0] == module for known in own):
+        return registry.load(name) is None
+    return any(
+        (one.fingerprint, one.job_name) == (NEEDS_NEWER_CODE, name)
+        and is_unknown_job(one.error_class)
+        and one.last_age < REFUSED_WITHIN
+        for one in failures
+    )

@@ -1,0 +1,165 @@
+"""Lost work: jobs that were cancelled although no one asked for that."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...states import EXPIRED
+from ...store.execute import Executor
+from ...store.monitoring import undone
+from ...store.monitoring.queues import TARGET, QueueState
+from ...suggestions import nearest
+from .lateness import RECENT, declared_name
+from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+
+
+@dataclass(frozen=True, slots=True)
+class Losses:
+    """The jobs that expired or were cancelled by their parents in the last day.
+
+    Attributes:
+        origins: by the id of a parent, the failure at the start of its chain, if that is known.
+        expected: the names of the jobs whose cancellation is no problem.
+    """
+
+    expired: list[undone.ExpiredJobs]
+    dependents: list[undone.CancelledDependents]
+    origins: dict[int | None, undone.FailedParent]
+    expected: Collection[str]
+
+
+def read_losses(connection: Executor, now: datetime, expected: Collection[str]) -> Losses:
+    """Read the losses, up to a bound."""
+    since, most = now - RECENT, COUNT_AT_MOST
+    dependents = undone.list_cancelled_dependents(connection, since=since, most=most)
+    dependents = [one for one in dependents if one.job_name not in expected]
+    origins: dict[int | None, undone.FailedParent] = {}
+    if ids := {one.parent_id for one in dependents if one.parent_id}:
+        # A batch can end long after its member has failed.
+        parents = undone.list_failed_parents(connection, ids, since=since - RECENT, most=2 * most)
+        for parent in sorted(parents, key=lambda one: one.job_id):
+            origins[parent.id] = origins.get(parent.parent_id, parent)
+    expired = undone.list_expired_jobs(connection, since=since, most=most)
+    return Losses(expired, dependents, origins, expected)
+
+
+def problems_of_losses(
+    losses: Losses, queues: Sequence[QueueState], known: Collection[str]
+) -> Iterator[Problem]:
+    """Yield the problems, each with its cause if that is among the ``known`` keys."""
+    served = [queue.queue_name for queue in queues if queue.workers]
+    for jobs in losses.expired:
+        queue = key_of("queue", jobs.queue_name)
+        gate = key_of(jobs.gate.partition(" ")[0], declared_name(jobs.gate))
+        causes = (
+            gate,
+            key_of("pause", jobs.job_name),
+            key_of("job", jobs.job_name),
+            queue,
+            Kind.NO_WORKERS,
+        )
+        cause = next((key for key in causes if key in known), "")
+        # A worker for all queues doesn't list those that have long been empty.
+        if jobs.queue_name not in served and jobs.last_age < TARGET:
+            problem = expired_jobs_problem(jobs, *_advice_on_queue(jobs.queue_name, served))
+            yield replace(problem, cause=cause, sequels=(queue,))
+        elif jobs.job_name not in losses.expected:
+            yield replace(expired_jobs_problem(jobs), cause=cause)
+    alike: defaultdict[tuple[str, str], list[undone.CancelledDependents]] = defaultdict(list)
+    for one in losses.dependents:
+        if key := _key_of_origin(losses.origins.get(one.parent_id), losses.expected, known):
+            alike[key, one.job_name].append(one)
+    for (key, _name), groups in alike.items():
+        yield _dependents_problem(key, groups, losses.origins.get(groups[0].parent_id))
+
+
+def _key_of_origin(
+    job: undone.FailedParent | None, expected: Collection[str], known: Collection[str]
+) -> str:
+    """Return the key of the problem that covers a job's dependents; empty if none should."""
+    if job is None:
+        return Kind.CANCELLED_DEPENDENTS
+    if job.is_dead:
+        # Muting an error also mutes its consequences.
+        return key if (key := key_of("error", job.job_name, job.fingerprint)) in known else ""
+    if job.job_name in expected:
+        return ""
+    if job.fingerprint == EXPIRED:
+        return key_of(Kind.EXPIRED_JOBS, job.queue_name)
+    return key_of(Kind.CANCELLED_DEPENDENTS, job.job_name)
+
+
+def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str]:
+    yield _("The queue has no workers.")
+    if close := nearest(queue, served):
+        yield _("Did you mean %(name)s?") % {"name": repr(close)}
+    # The default pace of a redrive waits for the first jobs to complete, which they can't here.
+    text = _(
+        "Start a worker with --queues %(queue)s. Or redrive the jobs with the pace “All at once”, "
+        "and move them: manage.py pgjobs_move --queue %(queue)s --to-queue NAME."
+    )
+    yield text % {"queue": queue}
+
+
+def _advice_on_dismissal() -> str:
+    return _(
+        "If they are not needed, purge them. If this is normal, add the job's name to "
+        'PGJOBS["EXPECTED_CANCELLATIONS"].'
+    )
+
+
+def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job in queue '%(queue)s' expired without running.",
+        "%(jobs)s %(name)s jobs in queue '%(queue)s' expired without running.",
+        jobs.jobs,
+    )
+    count = counted(jobs.jobs, has_more=jobs.has_more)
+    return describe(
+        text % {"jobs": count, "name": jobs.job_name, "queue": jobs.queue_name},
+        *advice,
+        _("Redrive the jobs to run them without an expiry."),
+        _advice_on_dismissal(),
+        kind=Kind.EXPIRED_JOBS,
+        key=key_of(Kind.EXPIRED_JOBS, jobs.queue_name),
+        subject=Subject.EXPIRED_JOBS,
+        name=jobs.queue_name,
+        is_error=True,
+        tenants=jobs.tenants,
+        age=jobs.first_age,
+    )
+
+
+def _dependents_problem(
+    key: str, groups: Sequence[undone.CancelledDependents], origin: undone.FailedParent | None
+) -> Problem:
+    first, count = groups[0], sum(one.jobs for one in groups)
+    text = ngettext(
+        "%(jobs)s dependent %(name)s job was cancelled: #%(id)d.",
+        "%(jobs)s dependent %(name)s jobs were cancelled, such as #%(id)d.",
+        count,
+    )
+    jobs = counted(count, has_more=first.has_more)
+    redrive = _(
+        "Job #%(id)d (%(name)s) did not succeed. To run it and the jobs that depend on it: "
+        "manage.py pgjobs_redrive %(id)d."
+    )
+    is_root = key.startswith(Kind.CANCELLED_DEPENDENTS)
+    return describe(
+        text % {"jobs": jobs, "name": first.job_name, "id": first.job_id},
+        redrive % {"id": origin.job_id, "name": origin.job_name}
+        if origin
+        else _("To run the jobs without their parent, enqueue them again."),
+        _advice_on_dismissal(),
+        kind=Kind.CANCELLED_DEPENDENTS,
+        key=key if is_root else key_of("cancelled", first.job_name, key),
+        cause="" if is_root else key,
+        subject=Subject.CANCELLED_JOB,
+        job_id=origin.job_id if origin and is_root else first.job_id,
+    )

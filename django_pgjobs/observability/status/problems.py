@@ -1,0 +1,198 @@
+"""Problems: what is wrong, who is affected, since when, and how to fix it.
+
+The health command, the metrics and the admin overview all report the same problems.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from enum import StrEnum
+from typing import Any, Final
+
+from django.utils import timezone
+from django.utils.formats import date_format
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ..database.findings import grouped
+from ..durations import duration, local_time
+
+#: Job counts stop at this number.
+COUNT_AT_MOST: Final = 10_000
+
+#: A problem's text lists this many of its consequences.
+_CONSEQUENCES_AT_MOST: Final = 5
+
+#: Times older than this are shown with their date.
+_TODAY: Final = timedelta(hours=12)
+
+
+class Subject(StrEnum):
+    """What a problem is about, which determines where to fix it."""
+
+    PAUSED_QUEUE = "paused queue"
+    QUEUE = "queue"
+    JOB = "job"
+    PENDING_JOBS = "pending jobs"
+    DEAD_JOBS = "dead jobs"
+    OPEN_BREAKER = "open breaker"
+    BREAKER = "breaker"
+    WORKER = "worker"
+    DRAINS = "drains"
+    SCHEDULE = "schedule"
+    DATABASE = "database"
+    TENANT_MOVE = "tenant move"
+    SITE = "site"
+    UNSERVED_QUEUE = "unserved queue"
+    RUNNING_JOB = "running job"
+    BLOCKING_JOB = "blocking job"
+    FAILING_JOBS = "failing jobs"
+    PAUSED_JOB = "paused job"
+    LIMIT = "limit"
+    EXPIRED_JOBS = "expired jobs"
+    CANCELLED_JOB = "cancelled job"
+    AWAITED_MESSAGE = "awaited message"
+
+
+class Kind(StrEnum):
+    """What is wrong. The values are stable, and likely causes come before likely symptoms."""
+
+    UNAVAILABLE = "unavailable"
+    STANDBY = "standby"
+    READ_ONLY = "read_only"
+    CLOCK = "clock"
+    MAINTENANCE = "maintenance"
+    NO_WORKERS = "no_workers"
+    PAUSED_QUEUE = "paused_queue"
+    PAUSED_JOB = "paused_job"
+    UNSERVED_QUEUE = "unserved_queue"
+    UNKNOWN_JOB = "unknown_job"
+    LONG_RUNNING = "long_running"
+    DEAD_JOBS = "dead_jobs"
+    FAILING = "failing"
+    UNRESPONSIVE_WORKER = "unresponsive_worker"
+    BREAKER = "breaker"
+    TENANT_MOVE = "tenant_move"
+    DEADLOCK = "deadlock"
+    MISNAMED_MESSAGE = "misnamed_message"
+    BLOCKED = "blocked"
+    LATE_QUEUE = "late_queue"
+    STALLED_BATCH = "stalled_batch"
+    SNOOZING = "snoozing"
+    EXPIRED_JOBS = "expired_jobs"
+    CANCELLED_DEPENDENTS = "cancelled_dependents"
+    LATE_SCHEDULE = "late_schedule"
+    SKIPPED_SCHEDULE = "skipped_schedule"
+    OVERDUE_JOBS = "overdue_jobs"
+    DATABASE = "database"
+    PARTITIONS = "partitions"
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """Something that needs an operator's attention.
+
+    Attributes:
+        text: what is wrong, in one sentence.
+        detail: who is affected, since when, why, and what to do.
+        name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
+        is_error: True if jobs are dead or late; otherwise the problem is a warning.
+        tenants: how many tenants are affected; 0 if all are, or if the project has none.
+        age: how long the problem has lasted, if known.
+        key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
+        cause: the key of the problem that would explain this one.
+        consequences: the problems that this one explains.
+        sequels: the keys of the problems that it turns into unless it is fixed.
+        job_id: the job to look at, if any.
+        message: the error's message, which may contain private data and is not in ``str()``.
+        private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
+        grace: how long it may take to fix itself. Its alert waits at least that long.
+        alert_key: shared by the problems that get one alert together; empty if it gets its own.
+    """
+
+    text: str
+    detail: str = ""
+    subject: Subject = Subject.SITE
+    name: str = ""
+    is_error: bool = False
+    tenants: int = 0
+    age: timedelta | None = None
+    kind: Kind = Kind.UNAVAILABLE
+    key: str = ""
+    cause: str = ""
+    consequences: tuple[Problem, ...] = ()
+    job_id: int | None = None
+    message: str = ""
+    private: tuple[str, ...] = ()
+    sequels: tuple[str, ...] = ()
+    grace: timedelta = timedelta(0)
+    alert_key: str = ""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "key", self.key or self.kind.value)
+
+    def __str__(self) -> str:
+        texts = " ".join(one.text for one in self.consequences[:_CONSEQUENCES_AT_MOST])
+        # Problems with the same key are grouped too, although none causes another.
+        is_similar = texts and self.consequences[0].key == self.key
+        result = texts and (_("Similarly:") if is_similar else _("As a result:"))
+        return " ".join(filter(None, (self.text, result, texts, self.detail)))
+
+
+def key_of(*parts: object) -> str:
+    """Return the key of a problem, as in ``queue:email``."""
+    return ":".join(map(str, parts))
+
+
+def describe(text: str, *sentences: str, kind: Kind, **fields: Any) -> Problem:
+    """Return a problem whose detail starts with who is affected and since when."""
+    problem = Problem(text, kind=kind, **fields)
+    extent = _extent(problem.tenants, problem.age)
+    return replace(problem, detail=" ".join(filter(None, [extent, *sentences])))
+
+
+def counted(jobs: int, *, has_more: bool = False) -> str:
+    """Return a bounded count, as in ``9,107`` or ``10,000+``. ``has_more`` forces the plus."""
+    return grouped(min(jobs, COUNT_AT_MOST)) + ("+" if has_more or jobs >= COUNT_AT_MOST else "")
+
+
+def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:
+    """Return the part of a health report that lists its problems, as plain values for JSON."""
+    return {
+        "is_healthy": not problems,
+        "problems": [str(problem) for problem in problems],
+        "problem_details": [_details_of(problem) for problem in problems],
+    }
+
+
+def _details_of(problem: Problem) -> dict[str, Any]:
+    return {
+        "key": problem.key,
+        "kind": problem.kind.value,
+        "severity": "error" if problem.is_error else "warning",
+        "text": problem.text,
+        "detail": problem.detail,
+        "consequences": [_details_of(one) for one in problem.consequences],
+    }
+
+
+def _extent(tenants: int, age: timedelta | None) -> str:
+    """Return a sentence about how many tenants a problem affects, and since when."""
+    if age is None:
+        return ""
+    since = local_time(timezone.now() - age)
+    values = {
+        "tenants": grouped(tenants),
+        "time": date_format(since, "H:i" if age < _TODAY else "j M H:i"),
+        "age": duration(age),
+    }
+    if not tenants:
+        return _("Since %(time)s (%(age)s).") % values
+    text = ngettext(
+        "Affects %(tenants)s tenant since %(time)s (%(age)s).",
+        "Affects %(tenants)s tenants since %(time)s (%(age)s).",
+        tenants,
+    )
+    return text % values

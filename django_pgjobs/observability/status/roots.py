@@ -1,0 +1,240 @@
+"""Root causes: trace late jobs, batches and schedules to the job or gate that holds them up."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
+from ...states import JobStatus
+from ...store.breakers import BreakerState
+from ...store.monitoring.queues import QueueState
+from ...store.monitoring.stuck import BlockedJobs, Blocker, LongRun
+from ...store.pauses import JobPauseState
+from . import stuck_problems as report
+from .lateness import Backlog, declared_name, is_dependency, is_late, keeps_failing, longest_run
+from .problems import Kind, Problem, key_of
+
+_DEPENDENTS: Final = "dependents"
+_PUT_OFF: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
+
+
+@dataclass(frozen=True, slots=True)
+class _Trace:
+    """Why the jobs at a gate are late.
+
+    Attributes:
+        key: the problem that reports them; empty if their wait is expected.
+        cause: the problem that explains that one, if any.
+        job: the job that they are waiting for, if any.
+    """
+
+    key: str = ""
+    cause: str = ""
+    job: Blocker | None = None
+
+
+class Tracer:
+    """Derives the problems of a backlog, each with the key of its cause.
+
+    A job that is about to be reported as hung or failing is a *suspect*. It is reported as soon
+    as something behind it is late, so that a symptom is never announced before its cause.
+
+    Args:
+        others: the problems that were found elsewhere.
+        breakers: the declared breakers that are open, at least for one key.
+        muted: the fingerprints of muted errors.
+        slow_limits: the names of the limits that are slow on purpose.
+    """
+
+    def __init__(
+        self,
+        backlog: Backlog,
+        *,
+        others: Sequence[Problem],
+        queues: Sequence[QueueState],
+        breakers: Sequence[BreakerState],
+        pauses: Sequence[JobPauseState],
+        muted: Collection[str],
+        slow_limits: Collection[str],
+    ) -> None:
+        self._backlog = backlog
+        self._others = others
+        self._known = {problem.key for problem in others}
+        self._queues = {queue.queue_name: queue for queue in queues}
+        self._pauses = {f"{PAUSE}{pause.job_name}": pause for pause in pauses}
+        self._slow_limits = slow_limits
+        self._late: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+        for jobs in filter(is_late, backlog.blocked):
+            self._late[jobs.gate].append(jobs)
+        self._suspects: dict[str, Problem] = {}
+        self._proven: set[str] = set()
+        #: The key of a suspect by its job's id if it is running, or else by its job's name.
+        self._suspected: dict[int | str, str] = {}
+        self._traces: dict[str, _Trace] = {}
+        self._quiet = {f"{BATCH}{batch.id}": batch for batch in backlog.batches}
+        self._find_long_runs()
+        self._find_failures(breakers, muted)
+
+    def problems(self) -> list[Problem]:
+        """Return the problems, causes and symptoms alike, including the others."""
+        symptoms = [
+            *map(self._blame_hung_jobs, self._others),
+            *self._of_gates(),
+            *self._of_batches(),
+            *self._of_schedules(),
+        ]
+        wanted = self._proven | {problem.cause for problem in symptoms}
+        return [*symptoms, *(one for key, one in self._suspects.items() if key in wanted)]
+
+    def _find_long_runs(self) -> None:
+        by_name: defaultdict[str, list[LongRun]] = defaultdict(list)
+        for run in self._backlog.runs:
+            # The problem of an unresponsive worker covers its jobs.
+            if key_of("worker", run.worker_id) not in self._known:
+                by_name[run.job_name].append(run)
+        for name, runs in by_name.items():
+            usual = self._backlog.usual.get(name)
+            suspects = [run for run in runs if run.age > longest_run(run, usual) / 2]
+            late = [run for run in suspects if run.age > longest_run(run, usual)]
+            if suspects:
+                problem = report.long_run_problem(late or suspects, usual)
+                self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))
+
+    def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
+        guards = {name: key_of("breaker", one.name) for one in breakers for name in one.job_names}
+        for one in self._backlog.failures:
+            if one.jobs and one.fingerprint not in muted and one.fingerprint != NEEDS_NEWER_CODE:
+                problem = replace(report.failing_problem(one), cause=guards.get(one.job_name, ""))
+                self._suspect(problem, [one.job_name], is_proven=keeps_failing(one))
+
+    def _suspect(self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool) -> None:
+        self._suspects[problem.key] = problem
+        self._proven |= {problem.key} if is_proven else set()
+        for job in jobs:
+            self._suspected.setdefault(job, problem.key)
+
+    def _blame_hung_jobs(self, problem: Problem) -> Problem:
+        """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
+        queue = self._queues.get(problem.name)
+        if problem.kind != Kind.LATE_QUEUE or queue is None or queue.running < queue.slots:
+            return problem
+        hung = [run for run in self._backlog.runs if run.id in self._suspected]
+        own = [run for run in hung if run.queue_name == queue.queue_name]
+        everywhere = sum(one.running for one in self._queues.values())
+        for runs, running in ((own, queue.running), (hung, everywhere)):
+            if runs and 2 * len(runs) >= running:
+                return replace(problem, cause=self._suspected[runs[0].id])
+        return problem
+
+    def _of_gates(self) -> Iterator[Problem]:
+        alike: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+        # Parents first, which keeps the recursion shallow in a long chain.
+        for gate in sorted(self._late, key=_parent_id):
+            alike[self._trace(gate).key] += self._late[gate]
+        for key, blocked in alike.items():
+            # An open breaker has a problem of its own, which counts the jobs.
+            if key and key not in self._known:
+                blocked.sort(key=lambda jobs: -jobs.age)
+                causes = (self._trace(jobs.gate).cause for jobs in blocked)
+                yield replace(self._of_gate(key, blocked), cause=next(filter(None, causes), ""))
+
+    def _of_gate(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
+        gate = blocked[0].gate
+        if gate.startswith(LIMIT) and (limit := self._backlog.limits.get(declared_name(gate))):
+            return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
+        if gate in self._pauses:
+            return report.paused_job_problem(self._pauses[gate], blocked)
+        if job := self._trace(gate).job:
+            return report.behind_job_problem(key, blocked, job)
+        return report.blocked_problem(key, blocked)
+
+    def _of_batches(self) -> Iterator[Problem]:
+        for gate, batch in self._quiet.items():
+            if member := self._stuck_blocker(gate):
+                problem = report.stalled_batch_problem(batch, member)
+                yield replace(
+                    problem, key=self._key("batch", member), cause=self._cause_of(member)
+                )
+
+    def _of_schedules(self) -> Iterator[Problem]:
+        for schedule in self._backlog.skipped:
+            for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
+                problem = report.skipped_schedule_problem(schedule, job)
+                yield replace(problem, key=self._key("skipped", job), cause=self._cause_of(job))
+
+    def _key(self, prefix: str, job: Blocker) -> str:
+        """Return one key for all that waits for similar jobs, so that it sends one alert."""
+        return key_of(prefix, self._cause_of(job) or job.job_name)
+
+    def _trace(self, gate: str) -> _Trace:
+        if gate not in self._traces:
+            # Ends the recursion if a member of a batch waits for that batch.
+            self._traces[gate] = _Trace()
+            self._traces[gate] = self._follow(gate)
+        return self._traces[gate]
+
+    def _follow(self, gate: str) -> _Trace:
+        name, blockers = declared_name(gate), self._backlog.blockers.get(gate)
+        if gate in self._pauses:
+            return _Trace(key_of("pause", self._pauses[gate].job_name))
+        if gate.startswith(BREAKER) and key_of("breaker", name) in self._known:
+            return _Trace(key_of("breaker", name))
+        if gate.startswith(LIMIT) and (limit := self._backlog.limits.get(name)):
+            cause = self._cause_of(self._stuck_blocker(gate))
+            is_expected = name in self._slow_limits and not cause and not limit.is_zero
+            return _Trace() if is_expected else _Trace(key_of("limit", name), cause)
+        queue = self._late[gate][0].queue_name
+        if not blockers:
+            # Nothing keeps the gate closed, and it is the maintenance process that notices that.
+            return _Trace(key_of("blocked", queue), Kind.MAINTENANCE)
+        if gate.startswith(GROUP):
+            return self._follow_group(blockers[0], queue)
+        return self._follow_dependency(gate, queue)
+
+    def _follow_group(self, first: Blocker, queue: str) -> _Trace:
+        cause, gate = self._cause_of(first), first.held_by or ""
+        if not cause and gate.startswith(LIMIT) and declared_name(gate) in self._slow_limits:
+            return _Trace()
+        return _Trace(key_of("group", cause or queue), cause, first)
+
+    def _follow_dependency(self, gate: str, queue: str) -> _Trace:
+        is_batch = gate.startswith(BATCH)
+        job = None if is_batch and gate not in self._quiet else self._stuck_blocker(gate)
+        if job is None:
+            return _Trace()
+        cause = self._key("batch", job) if is_batch else self._cause_of(job)
+        if job.held_by and cause.startswith(_DEPENDENTS):
+            # A whole chain is one problem, which names the job at its head.
+            return self._trace(job.held_by)
+        return _Trace(key_of(_DEPENDENTS, cause or queue), cause, job)
+
+    def _stuck_blocker(self, gate: str) -> Blocker | None:
+        """Return a job at a gate that has a problem, or that keeps being put off."""
+        blockers = self._backlog.blockers.get(gate, ())
+        put_off = (job for job in blockers if job.has_lingered and job.status in _PUT_OFF)
+        return next(filter(self._cause_of, blockers), None) or next(put_off, None)
+
+    def _cause_of(self, job: Blocker | None) -> str:
+        """Return the key of the problem that explains why a job doesn't finish, or ""."""
+        if job is None:
+            return ""
+        if job.held_by:
+            return self._trace(job.held_by).key if job.held_by in self._late else ""
+        keys = [key_of("job", job.job_name)]
+        if job.status == JobStatus.RUNNING:
+            keys = [key_of("worker", job.locked_by), self._suspected.get(job.id, "")]
+        elif job.status == JobStatus.PENDING:
+            keys += [key_of("queue", job.queue_name), Kind.NO_WORKERS]
+        elif job.status == JobStatus.FAILED and job.has_lingered:
+            keys.append(self._suspected.get(job.job_name, ""))
+        elif job.status == JobStatus.SCHEDULED:
+            return ""
+        return next((key for key in keys if key in self._known or key in self._suspects), "")
+
+
+def _parent_id(gate: str) -> int:
+    return int(gate.partition(" ")[2]) if is_dependency(gate) else 0

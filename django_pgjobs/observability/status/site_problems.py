@@ -1,0 +1,280 @@
+"""Problems with workers, the maintenance process, schedules, breakers and the database."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...conf import get_settings
+from ...store.breakers import BreakerState
+from ...store.maintenance.database_state import DatabaseState, ServerState
+from ...store.monitoring.gates import HeldJobs
+from ...store.monitoring.queues import QueueState
+from ...store.monitoring.stuck import Failures
+from ...store.monitoring.workers import UnresponsiveWorker, Vitals
+from ...store.schedules import LateSchedule
+from ..database.findings import grouped
+from ..database.server_checks import STALE_AFTER, check_locks, check_server
+from ..database.table_checks import advice_on_partitions, check_tables
+from ..durations import duration
+from ..jobs.holds import reason_of
+from .job_problems import error_name, in_release
+from .problems import Kind, Problem, Subject, counted, describe, key_of
+
+#: How many of a breaker's keys, or of a worker's job names, a problem lists.
+_NAMED: Final = 3
+
+#: The most rows to count in a default partition, and the bound in read_vitals.sql.
+STRAYS_AT_MOST: Final = 1_000
+_OVERDUE_AT_MOST: Final = 1_000
+
+#: Outlasts a default lease, and the time between two checks of the database.
+_GRACE: Final = timedelta(seconds=90)
+
+#: Maintenance retries after a lock timeout, and meanwhile the DEFAULT partition takes the rows.
+_PARTITIONS_GRACE: Final = timedelta(minutes=5)
+
+#: One moment can fail these checks of the database. The others measure something that has lasted.
+_GRACE_OF_CHECKS: Final = {"partitions": _PARTITIONS_GRACE, "connections": _GRACE}
+
+#: An error from longer before a breaker opened is not the reason.
+_ERROR_BEFORE: Final = timedelta(minutes=1)
+
+
+def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
+    if vitals.leader_id is None:
+        yield describe(
+            _("The maintenance process is not running."),
+            _("Start it with manage.py pgjobs_maintain."),
+            kind=Kind.MAINTENANCE,
+        )
+    if vitals.overdue:
+        text = ngettext(
+            "%(jobs)s job is due but has not become pending.",
+            "%(jobs)s jobs are due but have not become pending.",
+            vitals.overdue,
+        )
+        yield describe(
+            text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= _OVERDUE_AT_MOST)},
+            _("Check that a worker or the maintenance process is running, and read its log."),
+            kind=Kind.OVERDUE_JOBS,
+            cause=Kind.MAINTENANCE,
+        )
+
+
+def unresponsive_worker_problem(
+    worker: UnresponsiveWorker, queues: Sequence[QueueState]
+) -> Problem:
+    text = ngettext(
+        "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s job in flight.",
+        "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s jobs in flight.",
+        worker.running,
+    )
+    values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
+    again = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
+    unserved = [one.queue_name for one in queues if one.running and not one.workers]
+    start = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
+    return describe(
+        text % values,
+        _("In flight: %(names)s.") % {"names": _first_of(worker.job_names)},
+        again % {"time": duration(worker.lease_left)}
+        if worker.lease_left
+        else _("Its jobs will be retried automatically."),
+        _("A job with no attempts left becomes dead instead."),
+        start % {"queues": ", ".join(f"'{name}'" for name in unserved)} if unserved else "",
+        kind=Kind.UNRESPONSIVE_WORKER,
+        sequels=(Kind.NO_WORKERS, *(key_of("queue", one) for one in unserved)) if unserved else (),
+        key=key_of("worker", worker.worker_id),
+        alert_key=key_of("host", worker.hostname),
+        # A restart needs no operator. If a job keeps causing one, it is reported when it is dead.
+        grace=_GRACE if worker.is_replaced else timedelta(0),
+        # Without maintenance, nothing recovers the jobs once their leases have expired.
+        cause="" if worker.lease_left else Kind.MAINTENANCE,
+        subject=Subject.WORKER,
+        name=worker.worker_id,
+        tenants=worker.tenants,
+        age=worker.silence,
+    )
+
+
+def _first_of(names: Iterable[str]) -> str:
+    distinct = list(dict.fromkeys(names))
+    more = f" (+{grouped(len(distinct) - _NAMED)})" if distinct[_NAMED:] else ""
+    return ", ".join(distinct[:_NAMED]) + more
+
+
+def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
+    text = _("Schedule '%(name)s' is overdue.")
+    if schedule.problem:
+        text = _("Schedule '%(name)s' cannot fire: %(problem)s")
+    elif vitals.leader_id is None:
+        # A new schedule may not be due for hours, but only maintenance works out when it is.
+        text = _("Schedule '%(name)s' is waiting for the maintenance process.")
+    advice = _("Check that the maintenance process is running, and read its log.")
+    return describe(
+        text % {"name": schedule.name, "problem": schedule.problem},
+        "" if schedule.problem else advice,
+        kind=Kind.LATE_SCHEDULE,
+        key=key_of("schedule", schedule.tenant_id, schedule.name),
+        cause="" if schedule.problem else Kind.MAINTENANCE,
+        subject=Subject.SCHEDULE,
+        name=schedule.name,
+        is_error=True,
+        age=None if schedule.problem else schedule.late_by,
+    )
+
+
+def problems_of_breakers(
+    breakers: Sequence[BreakerState], held: Mapping[str, HeldJobs], failures: Sequence[Failures]
+) -> Iterator[Problem]:
+    """Yield a problem for each breaker that is not closed. A keyed breaker's keys share one."""
+    opened: defaultdict[str, list[BreakerState]] = defaultdict(list)
+    for breaker in breakers:
+        if breaker.state != "closed":
+            opened[breaker.keyed_by or breaker.name].append(breaker)
+    job_names = {breaker.name: breaker.job_names for breaker in breakers}
+    for declared, states in opened.items():
+        whole = [state for state in states if state.keyed_by is None] or states
+        problem = _open_keys(declared, whole, held) if whole[1:] else _open_breaker(whole[0], held)
+        errors = [one for one in failures if one.job_name in job_names.get(declared, ())]
+        yield _with_error(replace(problem, key=key_of("breaker", declared)), errors)
+
+
+def _with_error(problem: Problem, failures: Iterable[Failures]) -> Problem:
+    """Add the latest error of a breaker's jobs, unless it is much older than the problem."""
+    latest = min(failures, key=lambda one: one.last_age, default=None)
+    if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:
+        return problem
+    error = _("The latest error was %(error)s.") % {"error": error_name(latest.error_class)}
+    detail = f"{problem.detail} {error} {in_release(latest.release)}".rstrip()
+    return replace(problem, detail=detail, message=latest.message)
+
+
+def _open_keys(
+    declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
+) -> Problem:
+    jobs = sum(held[key.name].jobs for key in opened if key.name in held)
+    first = _first_of(key.name.partition("/")[2] for key in opened) + "."
+    text = ngettext(
+        "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
+        "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
+        len(opened),
+    )
+    return describe(
+        text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
+        first,
+        kind=Kind.BREAKER,
+        private=(first,),
+        subject=Subject.BREAKER,
+        name=declared,
+        age=max(key.changed_for for key in opened),
+    )
+
+
+def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
+    held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
+    values = {
+        "name": breaker.name,
+        "state": _("open") if breaker.state == "open" else _("half-open"),
+        "jobs": counted(held.jobs),
+    }
+    text = _("Breaker '%(name)s' is %(state)s.")
+    if held.jobs:
+        text = ngettext(
+            "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s job.",
+            "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s jobs.",
+            held.jobs,
+        )
+    probes = _("It will let a probe job through in %(time)s.")
+    return describe(
+        text % values,
+        reason_of(breaker),
+        probes % {"time": duration(breaker.retry_in)}
+        if breaker.retry_in and breaker.state == "open"
+        else "",
+        kind=Kind.BREAKER,
+        cause=Kind.MAINTENANCE if breaker.is_due else "",
+        private=(breaker.name.partition("/")[2],) if breaker.keyed_by else (),
+        subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
+        name=breaker.name,
+        tenants=held.tenants,
+        age=breaker.changed_for,
+    )
+
+
+def problems_of_partitions(strays: Mapping[str, int | None], vitals: Vitals) -> Iterator[Problem]:
+    """Yield a problem for each table whose default partition is missing or should be empty."""
+    missing = key_of(Kind.DATABASE, "partitions")
+    cause = missing if vitals.leader_id else Kind.MAINTENANCE
+    for table, rows in strays.items():
+        if rows is None:
+            yield _strays_of(table, rows)
+        elif rows and get_settings().maintenance_ddl is not False:
+            problem = _strays_of(table, counted(rows, has_more=rows >= STRAYS_AT_MOST))
+            yield replace(problem, cause=cause, alert_key=missing, grace=_PARTITIONS_GRACE)
+
+
+def _strays_of(table: str, rows: str | None) -> Problem:
+    if rows is None:
+        text = _(
+            "%(table)s has no DEFAULT partition. Jobs cannot finish on a day without a partition."
+        )
+        fix = _("The maintenance process should recreate it. Check its log for errors.")
+    else:
+        text = _("%(rows)s rows of %(table)s are in the DEFAULT partition instead of a daily one.")
+        fix = advice_on_partitions()
+    return describe(
+        text % {"table": table, "rows": rows},
+        fix,
+        kind=Kind.PARTITIONS,
+        key=key_of(Kind.PARTITIONS, table),
+        cause=Kind.MAINTENANCE,
+    )
+
+
+def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
+    """Yield the urgent findings of the last database check, unless that check is stale."""
+    if state is None or state.age > STALE_AFTER:
+        return
+    then = _("Checked %(time)s ago. Run manage.py pgjobs_doctor to check again and see the fix.")
+    then %= {"time": duration(state.age)}
+    for check in (*check_server(state), *check_tables(state)):
+        for number, finding in enumerate(check.findings):
+            yield Problem(
+                finding.text,
+                f"{finding.detail} {then}",
+                Subject.DATABASE,
+                kind=Kind.DATABASE,
+                key=key_of(Kind.DATABASE, check.id) + (f":{number + 1}" if number else ""),
+                grace=_GRACE_OF_CHECKS.get(check.id, timedelta(0)),
+            )
+
+
+def problems_of_locks(state: ServerState) -> Iterator[Problem]:
+    """Yield a problem for each blocking session, with the SQL that terminates it."""
+    for finding in check_locks(state, names_all=True).findings:
+        steps = " ".join(f"{step.title}: {step.sql}" for step in finding.steps)
+        yield Problem(
+            finding.text,
+            f"{finding.detail} {steps}",
+            Subject.DATABASE,
+            is_error=True,
+            kind=Kind.DATABASE,
+        )
+
+
+def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
+    return describe(
+        _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
+        _("Finish the move with manage.py pgjobs_move_tenant."),
+        kind=Kind.TENANT_MOVE,
+        key=key_of(Kind.TENANT_MOVE, tenant),
+        subject=Subject.TENANT_MOVE,
+        age=age,
+    )

@@ -1,0 +1,169 @@
+"""Stalls: jobs that are never overdue, yet make no progress."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from graphlib import CycleError, TopologicalSorter
+from typing import Final
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...gate_names import GROUP
+from ...store.execute import Executor
+from ...store.monitoring import undone
+from ...store.monitoring.stuck import Blocker, list_blockers
+from ...suggestions import find_misspelled
+from ..durations import duration
+from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
+from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+
+#: A job may snooze this often, and for this many times its queue's target.
+_SNOOZES: Final = 10
+_TARGETS: Final = 5
+
+#: How many blocked jobs in a row to follow from a wait, and how many deadlocks to report.
+_DEPTH: Final = 10
+_DEADLOCKS_AT_MOST: Final = 20
+
+
+@dataclass(frozen=True, slots=True)
+class Stalls:
+    """The jobs that snooze or wait without an end in sight. Each deadlock is a cycle of jobs."""
+
+    snoozing: list[undone.SnoozingJobs]
+    unread: list[undone.UnreadMessage]
+    deadlocks: list[list[Blocker]]
+
+
+def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) -> Stalls:
+    """Read the stalls, up to a bound. Jobs with an ``expected`` name count only in deadlocks."""
+    snoozing = undone.list_snoozing_jobs(
+        connection, snoozes=_SNOOZES, walked=ROWS_AT_MOST, since=now - USUAL_WITHIN
+    )
+    unread = undone.list_unread_messages(connection, walked=COUNT_AT_MOST, limit=ROWS_AT_MOST)
+    return Stalls(
+        [one for one in snoozing if one.job_name not in expected],
+        [one for one in unread if one.job_name not in expected],
+        list(_find_cycles(_read_wait_graph(connection))),
+    )
+
+
+def _read_wait_graph(connection: Executor) -> dict[int, list[Blocker]]:
+    """Return the jobs that each job waits for, starting from the workflows with long waits."""
+    waits = undone.list_long_waits(connection, walked=ROWS_AT_MOST)
+    edges = {(wait.job_id, wait.gate) for wait in waits}
+    blockers: dict[str, list[Blocker]] = {}
+    for _level in range(_DEPTH):
+        gates = sorted({gate for _id, gate in edges} - blockers.keys())[:ROWS_AT_MOST]
+        blockers |= {gate: [] for gate in gates}
+        for job in list_blockers(connection, gates, most=BLOCKERS_EACH):
+            blockers[job.gate].append(job)
+            if job.held_by and (is_dependency(job.held_by) or job.held_by.startswith(GROUP)):
+                edges.add((job.id, job.held_by))
+    graph: defaultdict[int, list[Blocker]] = defaultdict(list)
+    for job_id, gate in sorted(edges):
+        # The first job of a group stays at its gate until it is unblocked.
+        graph[job_id] += [job for job in blockers.get(gate, ()) if job.id != job_id]
+    return graph
+
+
+def _find_cycles(graph: dict[int, list[Blocker]]) -> Iterator[list[Blocker]]:
+    jobs = {job.id: job for awaited in graph.values() for job in awaited}
+    rest = {job_id: [job.id for job in awaited] for job_id, awaited in graph.items()}
+    for _cycle in range(_DEADLOCKS_AT_MOST):
+        try:
+            TopologicalSorter(rest).prepare()
+        except CycleError as error:
+            ids = sorted(set(error.args[1]))
+            yield [jobs[job_id] for job_id in ids]
+            rest |= {job_id: [] for job_id in ids}
+        else:
+            return
+
+
+def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
+    """Return ``others`` and the stalls, each linked with the work that is stuck behind it."""
+    problems, causes = [], dict[int | None, str]()
+    for cycle in stalls.deadlocks:
+        problems.append(_deadlock_problem(cycle))
+        causes |= {job.id: problems[-1].key for job in cycle}
+    for message in stalls.unread:
+        if meant := find_misspelled(message.sent_as, message.topics):
+            problems.append(_message_problem(message, meant))
+            causes[message.job_id] = problems[-1].key
+    for jobs in stalls.snoozing:
+        if jobs.age > max(_TARGETS * jobs.target, 2 * jobs.longest):
+            # The work behind a snoozing job is late much sooner, so its alert has named the job.
+            told = next((one.key for one in others if one.job_id in jobs.ids), "")
+            problems.append(replace(_snoozing_problem(jobs), cause=told))
+    linked = (replace(one, cause=one.cause or causes.get(one.job_id, "")) for one in others)
+    return [*linked, *problems]
+
+
+def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
+    named = [f"#{job.id} ({job.job_name})" for job in cycle[:3]] + ["…"] * bool(cycle[3:])
+    advice = _(
+        "Cancel one, and redrive it when the others have finished: manage.py pgjobs_cancel %(id)d"
+    )
+    return describe(
+        _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(named)},
+        advice % {"id": cycle[-1].id},
+        kind=Kind.DEADLOCK,
+        key=key_of(Kind.DEADLOCK, min(job.job_name for job in cycle)),
+        subject=Subject.BLOCKING_JOB,
+        job_id=cycle[-1].id,
+        is_error=True,
+    )
+
+
+def describe_misnamed(sent_as: str, meant: str) -> str:
+    """Say which message a job should have been sent."""
+    text = _("It was sent %(sent)s, but waits for %(meant)s. Send it again with that name.")
+    return text % {"sent": repr(sent_as), "meant": repr(meant)}
+
+
+def _message_problem(message: undone.UnreadMessage, meant: str) -> Problem:
+    text = _("Job #%(id)d (%(name)s) has an unread message that seems to be misnamed.")
+    return describe(
+        text % {"id": message.job_id, "name": message.job_name},
+        describe_misnamed(message.sent_as, meant),
+        _advice_on_expected_waits(),
+        kind=Kind.MISNAMED_MESSAGE,
+        key=key_of(Kind.MISNAMED_MESSAGE, message.job_name),
+        subject=Subject.AWAITED_MESSAGE,
+        name=meant,
+        job_id=message.job_id,
+        is_error=True,
+        age=message.age,
+        private=(repr(message.sent_as), repr(meant)),
+    )
+
+
+def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job keeps snoozing: #%(id)d.",
+        "%(jobs)s %(name)s jobs keep snoozing, such as #%(id)d.",
+        len(jobs.ids),
+    )
+    count = counted(len(jobs.ids), has_more=jobs.has_more)
+    usual = _("Recent jobs with this name finished within %(time)s.")
+    return describe(
+        text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
+        usual % {"time": duration(jobs.longest)} if jobs.longest else "",
+        _("Fix what the handler is waiting for, or cancel the jobs."),
+        _advice_on_expected_waits(),
+        kind=Kind.SNOOZING,
+        key=key_of(Kind.SNOOZING, jobs.job_name),
+        subject=Subject.BLOCKING_JOB,
+        name=jobs.job_name,
+        job_id=jobs.ids[0],
+        age=jobs.age,
+    )
+
+
+def _advice_on_expected_waits() -> str:
+    return _('If this wait is normal, add the name of the job to PGJOBS["EXPECTED_WAITS"].')

@@ -1,0 +1,254 @@
+"""Problems with work that stands still: hung, failing and blocked jobs, batches and schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...administration.access.actors import shown
+from ...states import JobStatus
+from ...store.monitoring import stuck
+from ...store.monitoring.jobs import UsualTime
+from ...store.pauses import JobPauseState
+from ..durations import duration
+from .job_problems import error_name, in_release, renamed_job_advice
+from .problems import Kind, Problem, Subject, counted, describe, key_of
+
+#: How many jobs a problem names by id.
+_IDS_NAMED: Final = 3
+
+Blocked = Sequence[stuck.BlockedJobs]
+
+
+def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> Problem:
+    """Report the running jobs of one name that are late, the longest running first."""
+    first = runs[0]
+    values = {"id": first.id, "name": first.job_name, "time": duration(first.age)}
+    others = counted(len(runs) - 1, has_more=first.has_more)
+    more = ngettext(
+        "%(jobs)s more job with this name is also running long.",
+        "%(jobs)s more jobs with this name are also running long.",
+        len(runs) - 1,
+    )
+    return describe(
+        _("Job #%(id)d (%(name)s) has been running for %(time)s.") % values,
+        _("It usually takes %(time)s.") % {"time": duration(usual.median)}
+        if usual
+        else _("It has no recent runs to compare with. If it needs this long, set a timeout."),
+        more % {"jobs": others} if runs[1:] else "",
+        in_release(first.release),
+        _(
+            "See where it is with manage.py pgjobs_show %(id)d --stack. If it hangs, force stop "
+            "it: manage.py pgjobs_cancel --force %(id)d. That also cancels the jobs that need it, "
+            "unless you add --run-again."
+        )
+        % values,
+        kind=Kind.LONG_RUNNING,
+        key=key_of(Kind.LONG_RUNNING, first.job_name),
+        sequels=(key_of(Kind.CANCELLED_DEPENDENTS, first.job_name),),
+        subject=Subject.RUNNING_JOB,
+        name=first.job_name,
+        job_id=first.id,
+        is_error=usual is not None,
+        tenants=len({run.tenant_id for run in runs} - {0}),
+        age=first.age,
+    )
+
+
+def failing_problem(failures: stuck.Failures) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job keeps failing: %(error)s.",
+        "%(jobs)s %(name)s jobs keep failing: %(error)s.",
+        failures.jobs,
+    )
+    name = failures.job_name
+    values = {"name": name, "error": error_name(failures.error_class)}
+    return describe(
+        text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
+        _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
+        in_release(failures.release),
+        _(
+            "Fix the cause. The jobs are retried automatically, or at once with: manage.py "
+            "pgjobs_reschedule --job %(name)s --status retrying"
+        )
+        % values,
+        kind=Kind.FAILING,
+        key=key_of("error", name, failures.fingerprint),
+        subject=Subject.FAILING_JOBS,
+        name=name,
+        is_error=True,
+        tenants=failures.tenants,
+        age=failures.age,
+        message=failures.message,
+    )
+
+
+def _blocked(blocked: Blocked, text: str, *sentences: str, **fields: Any) -> Problem:
+    """Return an error about late jobs at some gates, the longest wait first."""
+    first = blocked[0]
+    wait = _("Job #%(id)d has been due for %(time)s; the target is %(target)s.")
+    values = {"id": first.job_id, "time": duration(first.age), "target": duration(first.target)}
+    fields = {"kind": Kind.BLOCKED, "job_id": first.job_id, **fields}
+    return describe(
+        text,
+        wait % values,
+        *sentences,
+        **fields,
+        is_error=True,
+        tenants=len({tenant for jobs in blocked for tenant in jobs.tenant_ids} - {0}),
+        age=first.age,
+    )
+
+
+def _count(blocked: Blocked) -> tuple[int, str]:
+    """Return how many jobs were read, and that number for display."""
+    count = sum(jobs.jobs for jobs in blocked)
+    return count, counted(count, has_more=any(jobs.has_more for jobs in blocked))
+
+
+def limit_problem(
+    limit: stuck.LimitRule, blocked: Blocked, holders: Sequence[stuck.Blocker]
+) -> Problem:
+    count, jobs = _count(blocked)
+    text = ngettext(
+        "Limit '%(name)s' is blocking %(jobs)s job.",
+        "Limit '%(name)s' is blocking %(jobs)s jobs.",
+        count,
+    )
+    held = ", ".join(f"#{job.id} ({job.job_name})" for job in holders[:_IDS_NAMED])
+    rate = {"most": limit.per_period, "period": duration(limit.period)}
+    return _blocked(
+        blocked,
+        text % {"name": limit.name, "jobs": jobs},
+        _("It allows a concurrency of %(most)d.") % {"most": limit.concurrency}
+        if limit.concurrency is not None
+        else "",
+        _("Its rate is %(most)d per %(period)s.") % rate if limit.per_period is not None else "",
+        _("It is held by %(jobs)s.") % {"jobs": held} if held else "",
+        _("Raise it in the admin, under Limits."),
+        "" if limit.is_zero else _('If it is slow on purpose, add it to PGJOBS["SLOW_LIMITS"].'),
+        key=key_of("limit", limit.name),
+        subject=Subject.LIMIT,
+        name=limit.name,
+    )
+
+
+def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
+    count, jobs = _count(blocked)
+    text = ngettext(
+        "%(name)s is paused, and %(jobs)s job is waiting.",
+        "%(name)s is paused, and %(jobs)s jobs are waiting.",
+        count,
+    )
+    by = _("Paused by %(actor)s %(time)s ago.") if pause.paused_by else _("Paused %(time)s ago.")
+    name = pause.job_name
+    return _blocked(
+        blocked,
+        text % {"name": name, "jobs": jobs},
+        by % {"actor": shown(pause.paused_by), "time": duration(pause.paused_for)},
+        f"“{pause.pause_reason}”" if pause.pause_reason else "",
+        _("When it is safe to run them: manage.py pgjobs_resume --job %(name)s") % {"name": name},
+        kind=Kind.PAUSED_JOB,
+        key=key_of("pause", name),
+        subject=Subject.PAUSED_JOB,
+        name=name,
+    )
+
+
+def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Problem:
+    """Report jobs that wait for their turn in a group, or for a parent or a batch."""
+    count, jobs = _count(blocked)
+    values = {"jobs": jobs, "id": first.id, "name": first.job_name}
+    one = ngettext(
+        "%(jobs)s job is waiting for job #%(id)d (%(name)s).",
+        "%(jobs)s jobs are waiting for job #%(id)d (%(name)s).",
+        count,
+    )
+    several = _("%(jobs)s jobs are waiting for other jobs, such as #%(id)d (%(name)s).")
+    return _blocked(
+        blocked,
+        (one if len({jobs.gate for jobs in blocked}) == 1 else several) % values,
+        _advice_on(first),
+        key=key,
+        subject=Subject.BLOCKING_JOB,
+        name=first.job_name,
+        job_id=first.id,
+    )
+
+
+def _advice_on(job: stuck.Blocker) -> str:
+    text = _(
+        "Job #%(id)d is %(status)s. See why with manage.py pgjobs_why %(id)d, and cancel it if "
+        "it is not needed."
+    )
+    return text % {"id": job.id, "status": JobStatus(job.status).label}
+
+
+def blocked_problem(key: str, blocked: Blocked) -> Problem:
+    """Report late jobs without naming what blocks them."""
+    count, jobs = _count(blocked)
+    first = blocked[0]
+    text = ngettext(
+        "%(jobs)s job in queue '%(queue)s' is blocked.",
+        "%(jobs)s jobs in queue '%(queue)s' are blocked.",
+        count,
+    )
+    return _blocked(
+        blocked,
+        text % {"jobs": jobs, "queue": first.queue_name},
+        _("Open a job to see what it is waiting for."),
+        key=key,
+        subject=Subject.BLOCKING_JOB,
+        name=first.queue_name,
+    )
+
+
+def stalled_batch_problem(batch: stuck.QuietBatch, member: stuck.Blocker) -> Problem:
+    text = _("Batch #%(id)d is stalled: none of its jobs has finished for %(time)s.")
+    return describe(
+        text % {"id": batch.id, "time": duration(batch.age)},
+        _advice_on(member),
+        kind=Kind.STALLED_BATCH,
+        subject=Subject.BLOCKING_JOB,
+        name=str(batch.id),
+        job_id=member.id,
+        is_error=True,
+        age=batch.age,
+    )
+
+
+def skipped_schedule_problem(schedule: stuck.SkippedSchedule, job: stuck.Blocker) -> Problem:
+    text = _(
+        "Schedule '%(name)s' was skipped %(skips)d times in a row, because job #%(id)d has not "
+        "finished."
+    )
+    return describe(
+        text % {"name": schedule.name, "skips": schedule.skips, "id": job.id},
+        _advice_on(job),
+        kind=Kind.SKIPPED_SCHEDULE,
+        subject=Subject.SCHEDULE,
+        name=schedule.name,
+        job_id=job.id,
+        age=schedule.age,
+    )
+
+
+def missing_job_problem(name: stuck.ScheduledName) -> Problem:
+    text = ngettext(
+        "Schedule '%(schedule)s' enqueues %(name)s, which does not exist (%(count)d schedule).",
+        "Schedule '%(schedule)s' enqueues %(name)s, which does not exist (%(count)d schedules).",
+        name.schedules,
+    )
+    return describe(
+        text % {"schedule": name.schedule, "name": name.job_name, "count": name.schedules},
+        _("Change the schedule's job, or pause or delete the schedule."),
+        renamed_job_advice(name.job_name),
+        kind=Kind.UNKNOWN_JOB,
+        key=key_of("job", name.job_name),
+        subject=Subject.SCHEDULE,
+        name=name.schedule,
+        is_error=True,
+    )
