@@ -1,4 +1,4 @@
-"""Statements of the cron scheduler. Their names call a tick (a scheduled time) a "slot"."""
+"""Statements of the cron scheduler. Their names call a scheduled time a "slot"."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from .gates.admission import assign_positions
 
 @dataclass(frozen=True, slots=True)
 class DueSchedule:
-    """A locked schedule with a due tick, or with a queued tick whose previous job has finished.
+    """A locked schedule with a due time, or with a queued time whose previous job has finished.
 
     Attributes:
-        handled_until: ticks at or before this time never fire.
-        queued_slot_at: the tick that is waiting for the previous job to finish.
+        handled_until: scheduled times at or before this time never fire.
+        queued_slot_at: the scheduled time that is waiting for the previous job to finish.
         now: the server's clock.
     """
 
@@ -39,7 +39,7 @@ class DueSchedule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Firing:
-    """A job to enqueue for a tick.
+    """A job to enqueue for a scheduled time.
 
     ``queue``, ``priority`` and ``max_attempts`` apply only if the schedule does not set its own.
 
@@ -71,7 +71,7 @@ class HeldSlot:
 
 @dataclass(frozen=True, slots=True)
 class FiredSlot:
-    """A job that was enqueued for a tick."""
+    """A job that was enqueued for a scheduled time."""
 
     schedule_id: int
     job_id: JobId
@@ -127,7 +127,7 @@ def list_unfinished_jobs(connection: Executor, ids: Sequence[JobId]) -> list[Job
 
 
 def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[HeldSlot]:
-    """Return the ticks whose unique key is taken. See sql/schedules/find_held_slots.sql."""
+    """Return the times whose unique key is taken. See sql/schedules/find_held_slots.sql."""
     params = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "idempotency_keys": [firing.idempotency_key for firing in firings],
@@ -138,7 +138,7 @@ def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[Hel
 def fire_slots(
     connection: Executor, firings: Sequence[Firing], *, now: datetime | None = None
 ) -> list[FiredSlot]:
-    """Enqueue a job for each tick that has not fired. See sql/schedules/fire_slots.sql."""
+    """Enqueue a job for each time that has not fired. See sql/schedules/fire_slots.sql."""
     params: dict[str, Any] = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
@@ -172,7 +172,7 @@ def skip_slots(
 def advance_schedules(
     connection: Executor, advances: Sequence[Advance], *, now: datetime | None = None
 ) -> None:
-    """Advance schedules to their next ticks. See sql/schedules/advance_schedules.sql."""
+    """Advance schedules to their next scheduled times. See sql/schedules/advance_schedules.sql."""
     params = {
         "ids": [advance.id for advance in advances],
         "handled_until": [advance.handled_until for advance in advances],
@@ -189,7 +189,7 @@ def advance_schedules(
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:
-    """Delete the records of old ticks. See sql/schedules/prune_slots.sql."""
+    """Delete the records of old scheduled times. See sql/schedules/prune_slots.sql."""
     params = {"retention": retention, "limit": limit, "now": now}
     return fetch_values(connection, "schedules/prune_slots", params)
 

@@ -248,7 +248,7 @@ class TestCatchUp:
         assert schedule.next_run_at == MIDNIGHT + 13 * HOUR
 
     def test_very_many_ticks_are_fired_in_several_transactions(self, at, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.maintenance.cron.scheduler.MAX_TICKS", 20)
+        monkeypatch.setattr("django_pgjobs.maintenance.cron.scheduler.MAX_FIRINGS", 20)
         for _ in range(5):
             hourly(catch_up="catch_up")
 

@@ -70,8 +70,8 @@ class Changes:
 def synchronize(registry: Registry) -> Changes:
     """Update this codebase's schedule rows to match the registry, in one transaction.
 
-    Pauses and the record of past ticks are kept. A schedule that is declared again, or whose cron
-    expression or time zone changed, doesn't fire for ticks before now. One that is no longer
+    Pauses and the record of past times are kept. A schedule that is declared again, or whose cron
+    expression or time zone changed, doesn't fire for times before now. One that is no longer
     declared stops firing, but its row and history stay until it is deleted. Schedules created by
     users or by other codebases aren't touched.
 
@@ -137,7 +137,7 @@ class _Synchronization:
     ) -> tuple[str, int] | None:
         """Return the key that a schedule had before its job, which it is named after, was renamed.
 
-        A new row would lose the pause and the last tick.
+        A new row would lose the pause and the last scheduled time.
         """
         job = self._registry.find(schedule.job_name)
         for name in job.former_names if job and job.name == schedule.name else ():
@@ -159,7 +159,7 @@ class _Synchronization:
 
     def _belongs_here(self, schedule: Schedule) -> bool:
         tenant, queue = schedule.options.tenant, schedule.options.queue
-        # The tenant move will bring the row along. A new row would lose the pause and last tick.
+        # The tenant move will bring the row along. A new row would lose the pause and last run.
         if tenant in self._held and (found := find_schedule(*schedule.key)):
             return self._alias in found
         return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias

@@ -46,14 +46,14 @@ TIMING: Final = frozenset({"cron_expression", "timezone", "enabled"})
 
 
 def restart() -> dict[str, Any]:
-    """Return the values to write when a ``TIMING`` column changes, so no earlier tick fires."""
+    """Return the values to write when a ``TIMING`` column changes, so no earlier time fires."""
     return {"active_since": Now(), "next_run_at": None, "queued_slot_at": None, "problem": ""}
 
 
 def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     """Pause a schedule. Return False if it was already paused.
 
-    Jobs that it already enqueued aren't affected. Ticks that pass during the pause never fire.
+    Jobs that it already enqueued aren't affected. Times that pass during the pause never fire.
 
     Raises:
         PermissionRequired: the actor may not pause schedules.
@@ -164,7 +164,7 @@ def put_schedule(
     """Create or update a schedule that isn't declared in code.
 
     Use this for schedules that are data, such as one per tenant in the tenant's time zone. After a
-    change to its cron expression or time zone, a schedule doesn't fire for earlier ticks.
+    change to its cron expression or time zone, a schedule doesn't fire for earlier times.
 
     Args:
         job: a function decorated with ``@job``, or a job name.

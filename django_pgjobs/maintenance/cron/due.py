@@ -1,4 +1,4 @@
-"""Catch-up and overlap: pure functions that decide which ticks (scheduled times) fire."""
+"""Catch-up and overlap: pure functions that decide which scheduled times fire."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from ...definitions.schedules.timetables import Timetable, read_timetable
 from ...schedule_policies import ON_TIME, CatchUp, Overlap
 from ...store.schedules import DueSchedule
 
-#: How many ticks can be on time at once, at one tick per second.
+#: How many scheduled times can be on time at once, at one scheduled time per second.
 _MAX_ON_TIME: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """Missed ticks that were collapsed into one job, which lists them in its meta.
+    """Missed times that were collapsed into one job, which lists them in its meta.
 
     Attributes:
-        slots: the ticks in order; only the latest if there are too many.
+        slots: the scheduled times in order; only the latest if there are too many.
         is_all: whether ``slots`` is complete.
     """
 
@@ -30,16 +30,16 @@ class Missed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """What to do with the due ticks of a schedule.
+    """What to do with the due times of a schedule.
 
     Attributes:
-        fire: the ticks to enqueue a job for, in order.
-        skip: the ticks that are skipped because a job is still unfinished.
-        queue: the tick that waits for the previous job to finish.
-        missed: the ticks that are collapsed into the first job.
-        is_cut: whether more ticks were missed than the catch-up limit allows.
-        handled_until: the last tick that was handled; None if none was due.
-        next_run_at: the next tick.
+        fire: the scheduled times to enqueue a job for, in order.
+        skip: the scheduled times that are skipped because a job is still unfinished.
+        queue: the scheduled time that waits for the previous job to finish.
+        missed: the scheduled times that are collapsed into the first job.
+        is_cut: whether more scheduled times were missed than the catch-up limit allows.
+        handled_until: the last scheduled time that was handled; None if none was due.
+        next_run_at: the next scheduled time.
     """
 
     fire: tuple[datetime, ...] = ()
@@ -52,10 +52,10 @@ class Decision:
 
 
 def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
-    """Decide what to do with a schedule's due ticks, given whether its last job is unfinished.
+    """Decide what to do with a schedule's due times, given whether its last job is unfinished.
 
-    Ticks are computed from the last one that was handled, so it does not matter when the schedule
-    was last checked, or which tick was expected next at that time.
+    Times are computed from the last one that was handled, so it does not matter when the schedule
+    was last checked, or which scheduled time was expected next at that time.
 
     Raises:
         InvalidSchedule: the cron expression or the time zone is invalid.
@@ -75,17 +75,17 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
         queue=queue,
         missed=missed,
         is_cut=is_cut,
-        # Under every policy, the last wanted tick is the last one that was due.
+        # Under every policy, the last wanted time is the last one that was due.
         handled_until=wanted[-1] if wanted else None,
         next_run_at=next_run_at,
     )
 
 
 def jitter_of(schedule: DueSchedule, slot: datetime) -> timedelta:
-    """Return the delay of the job for a tick.
+    """Return the delay of the job for a scheduled time.
 
-    It is less than the schedule's jitter, spread evenly over schedules and ticks, and always the
-    same for the same tick.
+    It is less than the schedule's jitter, spread evenly over schedules and times, and always the
+    same for the same scheduled time.
     """
     if not schedule.jitter:
         return timedelta(0)
@@ -97,13 +97,13 @@ def jitter_of(schedule: DueSchedule, slot: datetime) -> timedelta:
 def _catch_up(
     schedule: DueSchedule, on_time: list[datetime], timetable: Timetable
 ) -> tuple[list[datetime], Missed | None, bool]:
-    """Return the ticks to fire, those collapsed into the first, and whether any were dropped."""
+    """Return the times to fire, those collapsed into the first, and whether any were dropped."""
     limit = schedule.catch_up_limit
     if schedule.catch_up == CatchUp.CATCH_UP:
         late, is_all = _late(schedule, timetable, limit)
         return late + on_time, None, not is_all
     if schedule.catch_up == CatchUp.COLLAPSE:
-        # If no tick is on time, the latest missed one fires itself, so fetch one more.
+        # If no scheduled time is on time, the latest missed one fires itself, so fetch one more.
         late, is_all = _late(schedule, timetable, limit + (not on_time))
         missed = late if on_time else late[:-1]
         return on_time or late[-1:], Missed(tuple(missed), is_all) if missed else None, False
@@ -111,7 +111,7 @@ def _catch_up(
 
 
 def _late(schedule: DueSchedule, timetable: Timetable, limit: int) -> tuple[list[datetime], bool]:
-    """Return the latest missed ticks, and whether that is all of them."""
+    """Return the latest missed times, and whether that is all of them."""
     until = schedule.now - ON_TIME
     return timetable.latest(after=schedule.handled_until, until=until, limit=limit)
 
@@ -119,7 +119,7 @@ def _late(schedule: DueSchedule, timetable: Timetable, limit: int) -> tuple[list
 def _without_overlap(
     schedule: DueSchedule, wanted: list[datetime], is_unfinished: bool
 ) -> tuple[list[datetime], list[datetime], datetime | None]:
-    """Return the ticks to fire, the ticks to skip, and the tick that has to wait."""
+    """Return the times to fire, the times to skip, and the time that has to wait."""
     if schedule.overlap == Overlap.ALLOW:
         return wanted, [], None
     if schedule.queued_slot_at is not None and schedule.overlap == Overlap.QUEUE_ONE:

@@ -1,4 +1,4 @@
-"""Cron scheduler: enqueue a job for each due tick (scheduled time; "slot" in the schema)."""
+"""Cron scheduler: enqueue a job for each due scheduled time ("slot" in the schema)."""
 
 from __future__ import annotations
 
@@ -36,9 +36,9 @@ from .due import Decision, decide, jitter_of
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: These keep a transaction short: each schedule may have a thousand ticks to catch up on.
+#: These keep a transaction short: each schedule may have a thousand runs to catch up on.
 MAX_SCHEDULES: Final = 200
-MAX_TICKS: Final = 2_000
+MAX_FIRINGS: Final = 2_000
 
 #: The delay before an invalid schedule is tried again.
 _TRY_AGAIN: Final = timedelta(minutes=10)
@@ -46,7 +46,7 @@ _TRY_AGAIN: Final = timedelta(minutes=10)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scheduler:
-    """Enqueues one job for each tick of each enabled schedule.
+    """Enqueues one job for each scheduled time of each enabled schedule.
 
     Args:
         registry: provides the queue, priority and attempts of jobs whose code is installed.
@@ -67,7 +67,7 @@ class Scheduler:
         batch_size: int,
         now: datetime | None = None,
     ) -> Report:
-        """Fire the due ticks of up to ``batch_size`` schedules, in one locking transaction.
+        """Fire the due times of up to ``batch_size`` schedules, in one locking transaction.
 
         The connection must use READ COMMITTED. Only tests pass ``now``.
         """
@@ -125,7 +125,7 @@ class Scheduler:
                 definition,
                 self.defaults,
                 payload=schedule.payload,
-                # A tick that has already waited for the previous job gets no further delay.
+                # A run that has already waited for the previous job gets no further delay.
                 jitter=timedelta(0)
                 if slot == schedule.queued_slot_at
                 else jitter_of(schedule, slot),
@@ -138,7 +138,7 @@ class Scheduler:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SlotPruner:
-    """Deletes the records of past ticks after the history retention period, if there is one."""
+    """Deletes the records of past times after the history retention period, if there is one."""
 
     retention: timedelta | None
     interval: timedelta = timedelta(minutes=10)
@@ -166,11 +166,11 @@ def _unfinished(
 def _decide_all(
     schedules: Sequence[DueSchedule], unfinished: set[JobId]
 ) -> list[tuple[DueSchedule, Decision | InvalidSchedule]]:
-    """Return a decision for each schedule in order, stopping once enough ticks are to fire."""
+    """Return a decision for each schedule in order, stopping once enough jobs are to fire."""
     decisions: list[tuple[DueSchedule, Decision | InvalidSchedule]] = []
     slots = 0
     for schedule in schedules:
-        if slots >= MAX_TICKS:
+        if slots >= MAX_FIRINGS:
             break
         decision = _decide(schedule, unfinished)
         decisions.append((schedule, decision))
@@ -215,7 +215,7 @@ def _advance(
         next_run_at=decision.next_run_at,
         queued_slot_at=decision.queue,
         job_id=job_id,
-        # With queue_one, a later tick would wait for the duplicate and then repeat its work.
+        # With queue_one, a later time would wait for the duplicate and then repeat its work.
         holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
     )
 
@@ -223,7 +223,7 @@ def _advance(
 def _split_unique(
     connection: psycopg.Connection[Any], firings: Sequence[Firing]
 ) -> tuple[list[Firing], list[Firing], dict[int, JobId]]:
-    """Return the ticks to fire, those that would duplicate a job, and that job by schedule id."""
+    """Return the times to fire, those that would duplicate a job, and that job by schedule id."""
     if not any(firing.idempotency_key for firing in firings):
         return list(firings), [], {}
     held = {slot.position: slot.job_id for slot in find_held_slots(connection, firings)}
@@ -240,7 +240,7 @@ def _split_unique(
 def _fire_unique(
     connection: psycopg.Connection[Any], firings: Sequence[Firing], *, now: datetime | None
 ) -> list[FiredSlot]:
-    """Enqueue the jobs of the given ticks, in the current transaction.
+    """Enqueue the jobs of the given times, in the current transaction.
 
     Maintenance must not wait for other sessions. If one is enqueueing a job with the same key at
     this moment, the scheduled jobs are enqueued without their keys.

@@ -196,7 +196,7 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
 def _next_times(
     expression: str, timezone: str | None, count: int, after: datetime | None = None
 ) -> list[dict[str, Any]]:
-    return [asdict(tick) for tick in preview(expression, timezone, count=count, after=after)]
+    return [asdict(due) for due in preview(expression, timezone, count=count, after=after)]
 
 
 def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
@@ -219,5 +219,5 @@ def _lines_of_warnings(warnings: list[str]) -> list[str]:
 
 
 def _lines_of_times(times: list[dict[str, Any]]) -> Iterator[str]:
-    for tick in times:
-        yield f"  {tick['at']:%a %Y-%m-%d %H:%M:%S %Z %z}  {tick['note']}".rstrip()
+    for due in times:
+        yield f"  {due['at']:%a %Y-%m-%d %H:%M:%S %Z %z}  {due['note']}".rstrip()

@@ -57,7 +57,7 @@ keys AS (
 ),
 steps AS (@put_rows(pgjobs_steps, %(steps)s::text[])),
 messages AS (@put_rows(pgjobs_messages, %(messages)s::text[])),
--- A deploy may already have created the schedule here. It stays paused if either is, and repeats no tick.
+-- A deploy may already have created the schedule here. It stays paused if either is, and repeats no run.
 schedules AS (
     INSERT INTO cron_schedules AS here
     SELECT (kept).*

@@ -1,11 +1,11 @@
--- advance_schedules: update schedules after their due ticks were handled, as the last step of firing.
+-- advance_schedules: update schedules after their due times were handled, as the last step of firing.
 --
 -- ids             bigint[]       all arrays have one element per schedule
--- handled_until   timestamptz[]  the last tick that was handled; null keeps the current value
+-- handled_until   timestamptz[]  the last scheduled time that was handled; null keeps the current value
 -- next_run_at     timestamptz[]  when the schedule is due again
--- queued_slot_at  timestamptz[]  the tick that waits for the previous job; null for none
+-- queued_slot_at  timestamptz[]  the scheduled time that waits for the previous job; null for none
 -- job_ids         bigint[]       the last job enqueued; null keeps the current value
--- holder_ids      bigint[]       a duplicate for which a tick was skipped, which health reports; null for none
+-- holder_ids      bigint[]       a duplicate for which a scheduled time was skipped, which health reports; null for none
 -- problems        text[]         why it cannot be fired; empty if it can
 -- now             timestamptz    null for the server's clock; only tests pass a value
 --

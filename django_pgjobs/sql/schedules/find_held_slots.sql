@@ -1,4 +1,4 @@
--- find_held_slots: find the ticks that must not fire because an unfinished job holds their key.
+-- find_held_slots: find the scheduled times that must not fire because an unfinished job holds their key.
 --
 -- schedule_ids      bigint[]
 -- idempotency_keys  text[]    one for each schedule id; null for a job without a key

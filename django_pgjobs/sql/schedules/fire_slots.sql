@@ -1,6 +1,6 @@
--- fire_slots: enqueue a job for each given tick (scheduled time) that has not fired before.
+-- fire_slots: enqueue a job for each given time that has not fired before.
 --
--- All arrays have one element per tick, and the ticks of each schedule are in order:
+-- All arrays have one element per scheduled time, and the scheduled times of each schedule are in order:
 -- schedule_ids      bigint[]
 -- slots             timestamptz[]  the scheduled times; null for a manual run, which is due now
 -- jitters           interval[]     how long to delay the job's start
@@ -14,7 +14,7 @@
 --
 -- The caller has locked the schedules.
 --
--- Returns `schedule_id`, `job_id`, `queue_name` and `is_pending` of each tick that fired.
+-- Returns `schedule_id`, `job_id`, `queue_name` and `is_pending` of each scheduled time that fired.
 -- Locks   only the new rows.
 WITH given AS MATERIALIZED (
     SELECT slots.schedule_id,
@@ -55,7 +55,7 @@ WITH given AS MATERIALIZED (
         position
     )
 ),
--- The unique key of cron_runs keeps two processes from firing the same tick, whatever their clocks say.
+-- The unique key of cron_runs keeps two processes from firing the same scheduled time, whatever their clocks say.
 recorded AS (
     INSERT INTO cron_runs (schedule_id, slot_at, recorded_at, job_id, kind)
     SELECT ordered.schedule_id,

@@ -1,9 +1,9 @@
--- lock_due_schedules: lock and return the schedules that have a due tick (scheduled time).
+-- lock_due_schedules: lock and return the schedules that have a due time.
 --
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- The first step of firing. The same transaction then fires the ticks and advances the schedules.
+-- The first step of firing. The same transaction then fires the scheduled times and advances the schedules.
 --
 -- Returns the columns that decide what is due, and the server's `now`.
 -- Locks   cron_schedules rows, SKIP LOCKED, until commit.
@@ -28,7 +28,7 @@ WHERE cron_schedules.enabled
     AND (
         cron_schedules.next_run_at IS NULL
         OR cron_schedules.next_run_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
-        -- A queued tick whose previous job has finished. This avoids NOT EXISTS, for which the planner
+        -- A queued time whose previous job has finished. This avoids NOT EXISTS, for which the planner
         -- may hash all of jobs_active.
         OR (
             cron_schedules.queued_slot_at IS NOT NULL

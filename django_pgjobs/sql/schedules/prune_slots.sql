@@ -1,10 +1,10 @@
--- prune_slots: delete up to `limit` records of old ticks.
+-- prune_slots: delete up to `limit` records of old scheduled times.
 --
 -- retention  interval
 -- limit      int          at least 1
 -- now        timestamptz  null for the server's clock; only tests pass a value
 --
--- These ticks cannot fire again, because each schedule stores the last tick that was handled.
+-- These scheduled times cannot fire again, because each schedule stores the last scheduled time that was handled.
 --
 -- Returns `slot_at` of each.
 -- Locks   cron_runs rows, SKIP LOCKED, until commit.

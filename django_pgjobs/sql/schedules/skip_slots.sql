@@ -1,6 +1,6 @@
--- skip_slots: record ticks that are skipped because a job of their schedule is unfinished.
+-- skip_slots: record scheduled times that are skipped because a job of their schedule is unfinished.
 --
--- schedule_ids  bigint[]       one element per tick
+-- schedule_ids  bigint[]       one element per scheduled time
 -- slots         timestamptz[]  the scheduled times
 -- now           timestamptz    null for the server's clock; only tests pass a value
 --
