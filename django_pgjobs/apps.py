@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from types import ModuleType
 from typing import Any
 
 from django.apps import AppConfig
@@ -26,10 +27,18 @@ class PgJobsConfig(AppConfig):
     verbose_name = _("Jobs")
     default_auto_field = "django.db.models.BigAutoField"
 
+    @property
+    def operations(self) -> ModuleType:
+        """The operator actions, for ``job.cancel()`` and ``job.redrive()`` in a lower layer."""
+        from . import operations  # noqa: PLC0415
+
+        return operations
+
     def ready(self) -> None:
         # These need the app registry.
         from . import checks, deserialization  # noqa: F401, PLC0415
         from .celery import loading  # noqa: PLC0415
+        from .celery.discovery import discover, find_definition  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
@@ -39,8 +48,8 @@ class PgJobsConfig(AppConfig):
             from . import backend  # noqa: F401, PLC0415
 
         settings = _settings_or_defaults()
-        registry.discoverer = loading.discover
-        registry.finders.append(partial(loading.find_definition, registry))
+        registry.discoverer = discover
+        registry.finders.append(partial(find_definition, registry))
         loading.add_scheme()
         discovery.import_job_modules(settings.job_modules)
         if settings.outbox:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
 from importlib import import_module
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import django
 from django.apps import apps
@@ -15,12 +14,6 @@ from django.conf import settings
 from django.utils.module_loading import import_string
 
 from ..conf import get_settings
-
-if TYPE_CHECKING:
-    from ..definitions.definition import JobDefinition
-    from ..definitions.registry import FailedImport, Registry
-
-logger: Final = logging.getLogger("django_pgjobs")
 
 TRANSPORT: Final = "django_pgjobs.celery:Transport"
 
@@ -96,41 +89,3 @@ def load_app() -> Any:
         add_scheme()
         import_tasks(app)
     return app
-
-
-def discover(registry: Registry) -> list[FailedImport] | None:
-    """Import the modules that may declare jobs, and register a job for each Celery task."""
-    from ..definitions.discovery import import_other_modules  # noqa: PLC0415
-    from ..definitions.registry import FailedImport  # noqa: PLC0415
-
-    failures = import_other_modules(registry)
-    if failures is None:
-        return None
-    try:
-        load_app()
-    except Exception:
-        logger.exception("Could not import the Celery app or its tasks, so some are unknown.")
-        failures.append(FailedImport("the Celery app", may_declare=False))
-    if (app := _find_app_quietly()) is not None:
-        from .running.lifecycle import install  # noqa: PLC0415
-
-        install(app, registry)
-    return failures
-
-
-def find_definition(registry: Registry, name: str) -> JobDefinition | None:
-    """Register the job of a task that was declared after discovery, and return it."""
-    if not apps.ready or (app := _find_app_quietly()) is None:
-        return None
-    from .running.definitions import register  # noqa: PLC0415
-
-    register(app, registry, [name])
-    return registry.peek(name)
-
-
-def _find_app_quietly() -> Any:
-    try:
-        return find_app()
-    except Exception:
-        # Discovery logs it, and the system checks report it.
-        return None

@@ -23,7 +23,7 @@ from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.continuations import Continuation
 from ..definitions.attempts.persistence import retry_write
 from ..outcomes import Cancel, Expired, Snooze
-from ..sentry import IS_EXPECTED
+from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import MAX_ATTEMPTS, Outgoing
 from .connections import kept_connection

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from uuid import UUID
 
 from asgiref.sync import sync_to_async
+from django.apps import apps
 from django.db import connections
 from django.db.transaction import TransactionManagementError
 
@@ -199,10 +200,8 @@ class EnqueuedJob(_StateCache):
         Returns:
             False if nothing changed, usually because the job had already finished.
         """
-        from ..operations import cancel  # noqa: PLC0415
-
         self._invalidate()
-        done = cancel(self.id, reason=reason, user=user, children=children)
+        done = _operations().cancel(self.id, reason=reason, user=user, children=children)
         return bool(done.cancelled or done.requested)
 
     def redrive(self, *, reason: str = "", user: Actor = None) -> bool:
@@ -212,10 +211,8 @@ class EnqueuedJob(_StateCache):
             False if it is neither dead nor cancelled, was erased, another job holds its key, or
             its dependencies are still not met.
         """
-        from ..operations import redrive  # noqa: PLC0415
-
         self._invalidate()
-        return bool(redrive(self.id, reason=reason, user=user).redriven)
+        return bool(_operations().redrive(self.id, reason=reason, user=user).redriven)
 
     def send(self, name: str, value: Any = None, *, key: str | int | UUID | None = None) -> bool:
         """Send a message for the handler's ``context.receive(name)``, now or later.
@@ -378,3 +375,9 @@ def _pauses(timeout: Duration) -> Iterator[float]:
     while (left := deadline - time.monotonic()) > 0:
         yield min(pause, left)
         pause = min(pause * _GROWTH, _LONGEST_PAUSE)
+
+
+def _operations() -> Any:
+    """Return the operator actions. They enqueue jobs, so this layer can't import them."""
+    config: Any = apps.get_app_config("django_pgjobs")
+    return config.operations

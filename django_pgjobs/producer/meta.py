@@ -12,7 +12,8 @@ from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
-from ..sentry import TRACE_KEY, find_reporter
+from ..sentry import find_reporter
+from ..sentry.marks import TRACE_KEY
 from .options import EnqueueOptions
 
 #: How many nested workflows a job is a child of. Each may enqueue its own successor forever.

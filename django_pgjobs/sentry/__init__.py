@@ -9,23 +9,15 @@ import logging
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ..conf import get_settings
+from .marks import IS_REPORTED
 
 if TYPE_CHECKING:
     from .reporter import Reporter
 
 logger = logging.getLogger("django_pgjobs")
-
-#: The key of the enqueue's trace headers in a job's meta.
-TRACE_KEY: Final = "sentry"
-
-#: An attribute of log records that Sentry's logging integration must not turn into an event.
-IS_REPORTED: Final = "is_reported_to_sentry"
-
-#: An attribute of exceptions that send no event, although their job is dead.
-IS_EXPECTED: Final = "is_expected_by_pgjobs"
 
 
 def find_reporter() -> Reporter | None:

@@ -16,8 +16,8 @@ from sentry_sdk.tracing_utils import has_tracing_enabled
 from sentry_sdk.utils import event_from_exception
 
 from ..definitions.attempts.context import JobContext, claimed_meta
-from . import IS_EXPECTED, IS_REPORTED, TRACE_KEY
 from .check_ins import check_in
+from .marks import IS_EXPECTED, IS_REPORTED, TRACE_KEY
 from .scrubbing import IS_PRIVATE, install_scrubbers, mark_private
 
 #: Versions 2 and 3 have different functions for tracing.

@@ -11,6 +11,7 @@ from psycopg.rows import dict_row
 from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.testing.session import CallersSession
 from django_pgjobs.testing.worker import InlineWorker

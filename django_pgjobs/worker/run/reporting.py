@@ -25,7 +25,8 @@ from ...definitions.arguments.encryption import MARK
 from ...definitions.attempts.context import JobContext, mark_cancelled
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
-from ...sentry import IS_REPORTED, capture_loss, find_reporter
+from ...sentry import capture_loss, find_reporter
+from ...sentry.marks import IS_REPORTED
 from ...states import JobStatus, Outcome
 from ...store.execute import WorkerId
 from ...store.finish import Ending

@@ -6,6 +6,7 @@ import dataclasses
 import json
 from contextlib import suppress
 from datetime import timedelta
+from importlib.util import find_spec
 from io import StringIO
 from pkgutil import resolve_name
 
@@ -92,6 +93,9 @@ def _json_facts(flags):
             yield from (f"json {name}{mode} {key}" for key in _keys(json.loads(out.getvalue())))
     for name in flags.keys() & DATACLASSES.keys():
         prefix, path = DATACLASSES[name]
+        if "moving." in path and not find_spec(f"{PACKAGE}.celery.moving"):
+            # Older releases have no such subpackage.
+            path = path.replace("moving.", "")
         fields = dataclasses.fields(resolve_name(f"{PACKAGE}.{path}"))
         yield from (f"json {name} {prefix}{field.name}" for field in fields)
 
