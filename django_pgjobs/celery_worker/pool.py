@@ -33,7 +33,7 @@ from ..worker.attempts import Attempt
 from ..worker.capacity import MAX_IN_FLIGHT, MAX_PREFETCH_WAIT, Load
 from ..worker.pools.factory import PoolDependencies
 from ..worker.run.endings import classify, released
-from ..worker.run.phases import Steps
+from ..worker.run.phases import Phases
 from ..worker.run.snapshots import Snapshot
 from .execution import Assignment
 from .handover import Handover
@@ -58,12 +58,12 @@ class CeleryPool:
         consumer: Any,
         load: Load,
         needs: PoolDependencies,
-        steps: Steps,
+        phases: Phases,
         free_slot: Callable[[Attempt], None],
     ) -> None:
         self.receivers: dict[str, Callable[[dict[str, Any]], None]] = {}
         self.wake: Callable[[], None] = noop
-        self._consumer, self._load, self._needs, self._steps = consumer, load, needs, steps
+        self._consumer, self._load, self._needs, self._phases = consumer, load, needs, phases
         self._free_slot = free_slot
         self._lock = threading.Lock()
         self._waiting = deque[Attempt]()
@@ -157,7 +157,7 @@ class CeleryPool:
         if MARK in attempt.job.payload:
             protect_process()
         try:
-            self._steps.decode(definition, attempt)
+            self._phases.decode(definition, attempt)
             envelope, body = self._open(task, attempt)
         except Exception as error:
             self._end(attempt, classify(definition, attempt, error))

@@ -37,7 +37,7 @@ from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .run.endings import released
-from .run.phases import Steps
+from .run.phases import Phases
 from .run.reporting import log_aside
 from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
 
@@ -106,7 +106,7 @@ class Worker:
         feeds = {one.database: self._feed_class(one, registry, shared) for one in options.served}
         self._feeds = list(feeds.values())
         self._finisher = Finishers(feeds) if len(feeds) > 1 else self._feeds[0].finisher
-        self._steps = Steps(
+        self._phases = Phases(
             registry=registry, run_time=RunTime(), max_result_bytes=settings.max_payload_bytes
         )
         self._pools = self._new_pools(registry)
@@ -141,7 +141,7 @@ class Worker:
             worker_id=self.worker_id,
             stopping=self._stopping,
             finisher=self._finisher,
-            own_outcome=self._steps.own_outcome,
+            own_outcome=self._phases.own_outcome,
             random=self._random,
             on_stuck=lambda: self._stops.put(StopReason.STUCK),
             on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
@@ -303,7 +303,7 @@ class Worker:
         self._pools.stop(left)
         self._finisher.submit_all(
             [
-                (one, self._steps.own_outcome(one) or released(one))
+                (one, self._phases.own_outcome(one) or released(one))
                 for one in left
                 if not one.has_ended
             ]

@@ -1,6 +1,6 @@
 """Run one attempt: take a claimed job, call its handler and return the outcome.
 
-A pool calls ``run`` and passes the outcome to the finisher, which records it. The steps are::
+A pool calls ``run`` and passes the outcome to the finisher, which records it. The phases are::
 
     1. look up the job's definition, and close obsolete database connections
     2. decode the arguments and start the timeouts      phases.py
@@ -55,7 +55,7 @@ from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers, kill_programs, programs_killed
-from .phases import Chunk, Ended, Steps
+from .phases import Chunk, Ended, Phases
 from .reporting import areport, asend, report, send, sentry_scope
 from .stacks import is_inside
 from .starts import begin, needs_start, record_starts
@@ -65,7 +65,7 @@ T = TypeVar("T")
 _WAITS_FOR_PROGRAM = (Popen.wait.__code__, Popen.communicate.__code__)
 
 
-class Execution(Steps):
+class Execution(Phases):
     """Runs attempts synchronously. Several threads may call ``run`` at once.
 
     Args:
@@ -252,7 +252,7 @@ class Execution(Steps):
         )
 
 
-class AsyncExecution(Steps):
+class AsyncExecution(Phases):
     """Runs attempts concurrently, each as a task of the event loop that awaits ``run``."""
 
     async def run(self, attempt: Attempt) -> Success | Ending:

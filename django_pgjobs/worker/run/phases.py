@@ -36,7 +36,7 @@ from .reporting import AttemptEnd, is_success_observed, log
 Ended = tuple[Attempt, Success | Ending]
 
 
-class Steps:
+class Phases:
     """Decodes a job's arguments, encodes its result and measures its run time.
 
     Args:
@@ -174,7 +174,7 @@ class Chunk:
     """
 
     def __init__(
-        self, execution: Steps, definition: JobDefinition, attempts: Sequence[Attempt]
+        self, execution: Phases, definition: JobDefinition, attempts: Sequence[Attempt]
     ) -> None:
         self._execution = execution
         self._definition = definition
