@@ -16,7 +16,7 @@ from tests.docs.blocks import DOCS, blocks_of, rows
 
 pytestmark = pytest.mark.django_db
 
-PAGE = DOCS / "guide" / "jobs.md"
+PAGE = DOCS / "guide" / "sql.md"
 FUNCTION, EXAMPLE = [block.code for block in blocks_of(PAGE) if "job_key(" in block.code]
 
 VALUES = [
