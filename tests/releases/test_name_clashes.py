@@ -14,7 +14,8 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
-    for block in blocks_of(DOCS / "operate/databases.md")
+    for page in ("operate/databases.md", "reference/stability.md")
+    for block in blocks_of(DOCS / page)
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
 )
 (RENAME,) = (
