@@ -14,6 +14,7 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import DatabaseError, OperationalError, ProgrammingError, connections
 
+from ..adapters.psycopg import TIMEOUTS
 from ..administration.cron.declared_schedules import compare
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
@@ -46,12 +47,12 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
     An unresponsive server doesn't delay a shutdown, and is tried again after a timeout.
 
     Raises:
-        CommandError: the tables are missing or outdated, or hide rows from this process.
+        CommandError: the tables are missing, outdated or hide rows, or psycopg is unsupported.
     """
     pause = _FIRST_PAUSE
     while not is_stopped():
         try:
-            problem = _find_problem(alias, is_stopped)
+            problem = TIMEOUTS.problem or _find_problem(alias, is_stopped)
         except OperationalError as error:
             logger.warning("The database cannot be reached, will retry: %s", first_line(error))
             _pause(pause, is_stopped)

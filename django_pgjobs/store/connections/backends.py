@@ -18,6 +18,8 @@ from django.db import connections
 from django.db.utils import load_backend
 from psycopg.pq.abc import PGconn
 
+from ...adapters.psycopg import TIMEOUTS, is_pooled, take_libpq
+
 #: The default ``min_size`` of psycopg_pool, which is also the default ``max_size``.
 _DEFAULT_POOL_SIZE: Final = 4
 
@@ -37,6 +39,7 @@ def open_through_backend(alias: str, *, name: str, defaults: Mapping[str, Any]) 
     Raises:
         psycopg.OperationalError: the server cannot be reached, or the backend failed.
     """
+    TIMEOUTS.require()
     settings = connections[alias].settings_dict
     try:
         if not _is_in_event_loop():
@@ -63,7 +66,7 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
     params = {**defaults, **wrapper.get_connection_params(), **own}
     if engine not in _pooling_engines and not getattr(wrapper, "pool", None):
         opened = wrapper.get_new_connection(dict(params))
-        if isinstance(opened, psycopg.Connection) and not getattr(opened, "_pool", None):
+        if isinstance(opened, psycopg.Connection) and not is_pooled(opened):
             return _take_over(opened)
         _pooling_engines.add(engine)
         wrapper.connection = opened
@@ -74,10 +77,7 @@ def _open(settings: dict[str, Any], alias: str, name: str, defaults: Mapping[str
 def _take_over(connection: psycopg.Connection[Any]) -> PGconn:
     # The backend may have run statements.
     connection.commit()
-    libpq = connection.pgconn
-    # Otherwise psycopg warns that an open connection was deleted.
-    del connection.pgconn
-    return libpq
+    return take_libpq(connection)
 
 
 def _is_in_event_loop() -> bool:

@@ -8,17 +8,17 @@ buffers up to 8 kB: https://www.postgresql.org/docs/current/libpq-pipeline-mode.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import count
 from typing import Any, Final
 
 import psycopg
 from psycopg import errors
 from psycopg.adapt import PyFormat, Transformer
-from psycopg.pq import ConnStatus, ExecStatus
+from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
-from psycopg.waiting import Ready, Wait
 
+from ...adapters.psycopg import error_of, run_pipeline
 from .bounded import BoundedConnection
 from .hidden_values import hide_details
 from .placeholders import numbered
@@ -59,13 +59,7 @@ def _execute(
         for one in bound
         if prepares and one.key not in prepared
     }
-    with connection.lock:
-        try:
-            _send(connection.pgconn, bound, new, prepared | new)
-            results = connection.wait(_receive(connection.pgconn))
-        except BaseException:
-            connection.close()
-            raise
+    results = run_pipeline(connection, lambda libpq: _send(libpq, bound, new, prepared | new))
     prepared |= {
         key: name
         for (key, name), result in zip(new.items(), results, strict=False)
@@ -73,7 +67,7 @@ def _execute(
     }
     for result in results:
         if result.status == ExecStatus.FATAL_ERROR:
-            error = errors.error_from_result(result, encoding=connection.info.encoding)
+            error = error_of(result, connection.info.encoding)
             hide_details(error)
             raise error
     return [one.rows(result) for one, result in zip(bound, results[len(new) :], strict=True)]
@@ -113,21 +107,3 @@ def _send(
         else:
             libpq.send_query_params(one.text, one.values, one.types, one.formats)
     libpq.pipeline_sync()
-
-
-def _receive(libpq: PGconn) -> Generator[Wait, int, list[PGresult]]:
-    """Wait for the end of the pipeline; return a result for each command."""
-    while libpq.flush():
-        if (yield Wait.RW) & Ready.R:
-            libpq.consume_input()
-    results: list[PGresult] = []
-    while libpq.status == ConnStatus.OK:
-        if libpq.is_busy():
-            if (yield Wait.R):
-                libpq.consume_input()
-        elif (result := libpq.get_result()) is not None:
-            if result.status == ExecStatus.PIPELINE_SYNC:
-                libpq.exit_pipeline_mode()
-                return results
-            results.append(result)
-    raise psycopg.OperationalError(f"the connection is lost: {libpq.get_error_message()}")

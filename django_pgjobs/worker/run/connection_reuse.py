@@ -21,9 +21,9 @@ from typing import Any, Final
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.adapt import AdaptersMap
-from psycopg.errors import FinishedPGconn
 from psycopg.pq import ExecStatus, TransactionStatus
 
+from ...adapters.psycopg import REUSE, renew
 from ...conf import get_settings, get_shards
 from ...definitions.attempts.timeouts import monotonic
 from ...store.connections.inherited import track
@@ -65,14 +65,11 @@ class _Session:
 
     def start_reset(self) -> None:
         """Move to a new psycopg connection, and start resetting the session. Does not wait."""
-        used = self.connection
-        self.connection = psycopg.Connection(used.pgconn)
+        # To Django, and to any cursor that the job has left behind, the old one is now closed.
+        self.connection = renew(self.connection, AdaptersMap(self._adapters))
         track(self.connection)
-        # To Django, and to any cursor that the job has left behind, the connection is now closed.
-        used.pgconn = FinishedPGconn()
         for name, value in self._attributes.items():
             setattr(self.connection, name, value)
-        self.connection._adapters = AdaptersMap(self._adapters)
         self.idle_since = monotonic()
         self._send_reset()
 
@@ -237,7 +234,7 @@ def _can_reset(connection: psycopg.Connection[Any]) -> bool:
 def start_reusing(watch: DeadlineWatch) -> None:
     """Reuse sessions in this process if the settings allow it. ``watch`` closes the idle ones."""
     stop_reusing()
-    if get_settings().reuse_connections:
+    if get_settings().reuse_connections and REUSE.holds:
         _idle.watch = watch
 
 

@@ -24,9 +24,9 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.pq import TransactionStatus
 
+from ...adapters.psycopg import bounded
 from ...conf import get_shards
 from ...definitions.attempts.context import running_job
-from ...store.connections.bounded import bounded
 from ...store.connections.sessions import SessionOptions, connect_beside
 from ...store.handlers import end_orphaned_session, is_session_working
 from ...store.monitoring.jobs import comment_of

@@ -1,0 +1,57 @@
+"""Check what we assume of other libraries' internals. See docs/internals/adapters.md."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cached_property
+
+from asgiref.sync import async_to_sync, iscoroutinefunction
+from django.core.exceptions import ImproperlyConfigured
+
+
+@dataclass
+class Assumption:
+    """Undocumented behavior of a library, which is probed once, when it is first needed.
+
+    The probe returns a false value or raises if the behavior has changed. It may be async.
+    """
+
+    library: str
+    consequence: str
+    probe: Callable[[], object]
+
+    @cached_property
+    def problem(self) -> str | None:
+        """The message for the user, or None if the assumption holds."""
+        try:
+            if self._run_probe():
+                return None
+            cause = ""
+        except Exception as error:
+            cause = f" ({error!r})"
+        return (
+            f"The internals of {self.library} have changed{cause}, so {self.consequence}. "
+            f"Upgrade django-pgjobs, or install an earlier version of {self.library}."
+        )
+
+    @cached_property
+    def holds(self) -> bool:
+        """Whether an optimization may rely on the assumption. If not, one warning is logged."""
+        if self.problem:
+            logging.getLogger("django_pgjobs").warning(self.problem)
+        return not self.problem
+
+    def require(self) -> None:
+        """Raise ImproperlyConfigured unless a safeguard may rely on the assumption."""
+        if self.problem:
+            raise ImproperlyConfigured(self.problem)
+
+    def _run_probe(self) -> object:
+        if not iscoroutinefunction(self.probe):
+            return self.probe()
+        # This thread may be running an event loop already.
+        with ThreadPoolExecutor(1, "pgjobs-probe") as executor:
+            return executor.submit(async_to_sync(self.probe)).result()

@@ -1,0 +1,155 @@
+"""Everything that we use of psycopg and that it doesn't document."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from functools import cache
+from inspect import signature
+from time import monotonic
+from typing import Any, Final, TypeVar
+
+import psycopg
+from psycopg.adapt import AdaptersMap, PyFormat, Transformer
+from psycopg.pq import ConnStatus, ExecStatus
+from psycopg.pq.abc import PGconn, PGresult
+
+from . import Assumption
+
+Answer = TypeVar("Answer")
+
+
+def take_libpq(connection: psycopg.Connection[Any]) -> PGconn:
+    """Take the session out of a connection, which then is closed, as are its cursors."""
+    libpq, connection.pgconn = connection.pgconn, _closed_libpq()
+    return libpq
+
+
+@cache
+def _closed_libpq() -> PGconn:
+    # libpq rejects this connection string before it opens a socket.
+    libpq = psycopg.pq.PGconn.connect_start(b"invalid")
+    libpq.finish()
+    return libpq
+
+
+def renew(used: psycopg.Connection[Any], adapters: AdaptersMap) -> psycopg.Connection[Any]:
+    """Move a session to a new connection that has these type adapters. Needs ``REUSE``."""
+    connection = psycopg.Connection(take_libpq(used))
+    connection._adapters = adapters
+    return connection
+
+
+def is_pooled(connection: psycopg.Connection[Any]) -> bool:
+    """Return whether a connection belongs to a pool. Django relies on the same attribute."""
+    return bool(getattr(connection, "_pool", None))
+
+
+class TimedConnection(psycopg.Connection[Any]):
+    """A connection that is closed after ``response_timeout`` seconds without a response."""
+
+    response_timeout: float
+
+    def wait(self, gen: Generator[Any, Any, Answer], *args: Any, **options: Any) -> Answer:
+        """As in psycopg, with a timeout.
+
+        Raises:
+            psycopg.OperationalError: the server did not respond in time.
+        """
+        return super().wait(bounded(self, gen, self.response_timeout), *args, **options)
+
+
+def bounded(
+    connection: psycopg.Connection[Any],
+    gen: Generator[Any, Any, Answer],
+    seconds: float,
+    is_lost: Callable[[], bool] = lambda: True,
+) -> Generator[Any, Any, Answer]:
+    """Wrap a wait of psycopg. Call ``is_lost`` at intervals, and close the connection if it is."""
+    started = checked = monotonic()
+    try:
+        wanted = next(gen)
+        while True:
+            # Not ready: psycopg polls with a short timeout, so that it can be interrupted.
+            ready = yield wanted
+            if ready:
+                checked = monotonic()
+            elif monotonic() > checked + seconds:
+                if is_lost():
+                    connection.close()
+                    raise psycopg.OperationalError(
+                        f"the server has not responded for {monotonic() - started:.0f} seconds"
+                    )
+                checked = monotonic()
+            wanted = gen.send(ready)
+    except StopIteration as end:
+        answer: Answer = end.value
+        return answer
+
+
+def run_pipeline(
+    connection: psycopg.Connection[Any], send: Callable[[PGconn], None]
+) -> list[PGresult]:
+    """Return the results of the pipeline that ``send`` queues. Needs ``PIPELINES``."""
+    with connection.lock:
+        try:
+            send(connection.pgconn)
+            return connection.wait(_receive(connection.pgconn))
+        except BaseException:
+            connection.close()
+            raise
+
+
+def _receive(libpq: PGconn) -> Generator[Any, int, list[PGresult]]:
+    """Wait for the end of the pipeline; return a result for each command."""
+    while libpq.flush():
+        if (yield psycopg.waiting.Wait.RW) & psycopg.waiting.Ready.R:
+            libpq.consume_input()
+    results: list[PGresult] = []
+    while libpq.status == ConnStatus.OK:
+        if libpq.is_busy():
+            if (yield psycopg.waiting.Wait.R):
+                libpq.consume_input()
+        elif (result := libpq.get_result()) is not None:
+            if result.status == ExecStatus.PIPELINE_SYNC:
+                libpq.exit_pipeline_mode()
+                return results
+            results.append(result)
+    raise psycopg.OperationalError(f"the connection is lost: {libpq.get_error_message()}")
+
+
+def error_of(result: PGresult, encoding: str) -> psycopg.Error:
+    """Return the exception for a failed result. Needs ``PIPELINES``."""
+    return psycopg.errors.error_from_result(result, encoding=encoding)
+
+
+def _probe_timeouts() -> bool:
+    """A statement waits in ``wait``, which resumes a generator at short intervals."""
+    connection: Any = psycopg.Connection(take_libpq(psycopg.Connection(_closed_libpq())))
+    interval = signature(connection.wait).parameters["interval"].default
+    waits: list[object] = []
+    connection.wait = lambda gen, *args, **options: waits.append(gen)
+    try:
+        connection.cursor_factory(connection).execute("")
+    except psycopg.OperationalError:
+        # A tracing library has asked the closed connection for its host.
+        connection.commit()
+    return 0 < interval <= 1 and isinstance(waits[0], Generator)
+
+
+def _probe_reuse() -> bool:
+    adapters = AdaptersMap()
+    return renew(psycopg.Connection(_closed_libpq()), adapters).adapters is adapters
+
+
+def _probe_pipelines() -> bool:
+    result = psycopg.pq.PGconn.connect_start(b"invalid").make_empty_result(ExecStatus.FATAL_ERROR)
+    values, waiting = Transformer(), psycopg.waiting
+    values.dump_sequence([1], [PyFormat.AUTO])
+    with psycopg.Connection(_closed_libpq()).lock:
+        used = values.types, values.formats, waiting.Wait.R, waiting.Wait.RW, waiting.Ready.R
+    return all(used) and isinstance(error_of(result, "utf-8"), psycopg.Error)
+
+
+TIMEOUTS: Final = Assumption("psycopg", "a frozen database would go unnoticed", _probe_timeouts)
+REUSE: Final = Assumption("psycopg", "REUSE_CONNECTIONS is turned off", _probe_reuse)
+PIPELINES: Final = Assumption("psycopg", "pipelining is turned off", _probe_pipelines)
