@@ -1,7 +1,4 @@
-"""Imports the tasks framework from Django 6, or from the django-tasks backport on Django 5.2.
-
-This is the only module that depends on the Django version.
-"""
+"""The tasks framework from Django 6, or from the django-tasks backport on Django 5.2."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Signals about attempts, leases, maintenance and schedules.
 
-They are sent in worker and maintenance processes. An exception in a receiver is logged and does
+Most are sent in worker and maintenance processes. An exception in a receiver is logged and does
 not affect the job. Receivers run where the handler runs, except that synchronous receivers run in
 a thread when the handler runs in an event loop.
 

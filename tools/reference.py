@@ -30,14 +30,15 @@ _PART: Final = re.compile(r"(<!-- generate (\w+):([^>]*)-->\n).*?(<!-- end -->)"
 #: Members that only the package or Django uses, although their names have no underscore.
 _HIDDEN: Final = re.compile(
     r"""
-    .*\.(objects|sum|find|db_for_\w+|allow_\w+)
+    .*\.(objects|sum|db_for_\w+|allow_\w+)
     | (Job|JobRequest|CeleryJob)\.(__init__|definition|options)
     | (JobDefinition|PreparedJob|PgJobsBackend)\..*
     | EnqueueOptions\.(dependencies|changed)
     | Breaker\.(has_keys|name_for)
     | Limit\.(arguments|declared|gate_of|cost_of)
     | JobContext\.log
-    | ChunkedJob\.outcome
+    | ChunkedJob\.(outcome|a?(step|sleep|receive|wait_for_\w+))
+    | \w+Filter\.find
     | Redrive\.__init__
     """,
     re.VERBOSE,

@@ -145,7 +145,8 @@ class PgJobsSettings:
     schedule_owner: str = "project"
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
-    #: Dotted path of the Celery app whose broker gets the jobs of ``CELERY_QUEUES``.
+    #: Dotted path of the Celery app whose tasks run as jobs, if it isn't found automatically. With
+    #: ``CELERY_QUEUES``, it is instead the app whose broker gets their jobs.
     celery_app: str | None = None
     #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()

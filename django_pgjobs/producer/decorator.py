@@ -174,7 +174,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         overlap: what to do when the previous run is unfinished: ``"allow"``, ``"skip"`` or
             ``"queue_one"``.
         jitter: delay each run by up to this long, to spread the load.
-        expires: cancel a run that hasn't started this long after its scheduled time.
+        expires: cancel a run that hasn't started this long after it became due.
 
     Raises:
         InvalidHandler: the function can't be a handler, or an option is invalid.

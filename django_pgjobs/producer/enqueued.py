@@ -170,7 +170,7 @@ class EnqueuedJob(_StateCache):
     def wait(self, timeout: Duration) -> bool:
         """Wait until the job is finished, and return whether it is.
 
-        It polls the job's row, at first every few milliseconds and later once a second.
+        It polls the job's row, at first after 20 milliseconds and later once a second.
 
         Args:
             timeout: seconds, a timedelta, or text such as ``"5 min"``.
