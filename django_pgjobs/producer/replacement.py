@@ -5,26 +5,31 @@ changed in between, the attempt starts over, so a job is never inserted beside a
 
 A job that is inserted supersedes its duplicates. A running one is never locked, because it could
 not finish until the caller commits. It keeps the key in the unique index until after the commit.
+
+The locks of one key have an order: first its entry in the unique index and the rows of its
+duplicates, and last the record of its latest job.
 """
 
 from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from django.db import IntegrityError, transaction
+from django.db import IntegrityError, OperationalError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import LockNotAvailable
 
 from ..definitions.attempts.context import running_job
 from ..exceptions import JobAlreadyStarted
 from ..gate_names import SUPERSEDED
 from ..shards import on_shard
+from ..store.administer import limit_lock_wait
 from ..store.enqueue import NewJob, enqueue_jobs, key_gate
 from ..store.execute import JobId
 from ..store.keys import (
@@ -112,8 +117,8 @@ def _attempt(
 ) -> list[EnqueuedJob]:
     # With several jobs, only inserts wait for other transactions, and they do so in key order.
     duplicates = _find_settled(search, jobs)
-    free = [index for index in range(len(jobs)) if _is_free(duplicates.get(index, ()))]
-    taken = {index: duplicates[index] for index in duplicates.keys() - free}
+    free = {i: job for i, job in enumerate(jobs) if _takes_free_key(job, duplicates.get(i, ()))}
+    taken = {index: some for index, some in duplicates.items() if _are_relevant(some)}
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
     # No open replace has added a job beside a holder that is still waiting.
@@ -123,7 +128,7 @@ def _attempt(
     _await_keys(connection, probe_sharers, list(replacing.values()))
     _await_keys(connection, _lock_keys, unsure)
     _await_keys(connection, enqueue_jobs, [jobs[index] for index in unlocked])
-    found = _insert(connection, {index: jobs[index] for index in free}, duplicates)
+    found = _insert(connection, free, duplicates)
     if replacing:
         _lock(connection, jobs, taken)
         own = {one.id for one in found.values() if one.created}
@@ -131,9 +136,8 @@ def _attempt(
             raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
         latest = [index for index in replacing if _is_latest(found[index], taken.get(index, ()))]
-        keep_latest(
-            connection, [jobs[index] for index in latest], [found[index].id for index in latest]
-        )
+        with _giving_way(connection) if len(jobs) > 1 else nullcontext():
+            keep_latest(connection, [jobs[i] for i in latest], [found[i].id for i in latest])
     return [found[index] for index in range(len(jobs))]
 
 
@@ -159,9 +163,14 @@ def _find_settled(search: _DuplicateSearch, jobs: Sequence[NewJob]) -> Duplicate
     return {}
 
 
-def _is_free(duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether a job can be written without touching a duplicate."""
-    return not _holders(duplicates) and not _started(duplicates) and not _waiting(duplicates)
+def _takes_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether a job is inserted with a key that no duplicate has in the unique index."""
+    return not _holders(duplicates) and _adds(job, duplicates)
+
+
+def _are_relevant(duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether a job has to replace, supersede or yield to one of its duplicates."""
+    return bool(_holders(duplicates) or _started(duplicates) or _waiting(duplicates))
 
 
 def _is_latest(enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> bool:
@@ -177,6 +186,20 @@ def _await_keys(
         with transaction.atomic(using=connection.alias):
             write(connection, jobs)
             transaction.set_rollback(True, using=connection.alias)
+
+
+@contextmanager
+def _giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
+    """End the attempt instead of waiting for a lock. An upsert has no NOWAIT."""
+    previous = limit_lock_wait(connection, timeout="10ms")
+    try:
+        yield
+    except OperationalError as error:
+        # Rolling back the attempt restores the timeout.
+        if isinstance(error.__cause__, LockNotAvailable):
+            raise ContendedKeyError from error
+        raise
+    limit_lock_wait(connection, timeout=previous)
 
 
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
@@ -233,7 +256,9 @@ def _resolve(
     _supersede(
         connection, [one for index in added for one in _to_change(jobs[index], duplicates[index])]
     )
-    found |= _insert(connection, added, duplicates)
+    # The jobs whose keys were free have been inserted already.
+    left = {index: job for index, job in added.items() if _holders(duplicates[index])}
+    found |= _insert(connection, left, duplicates)
     for job in added.values():
         if job.shared_key:
             _take_key_after_commit(connection, job)

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from datetime import timedelta
+from threading import Barrier
 
 import pytest
 from django.db import connection as django_connection
+from django.db.models import F
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.producer.replacement import STARTS_WITHIN
+from django_pgjobs.store.keys import keep_latest
 from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT, wait_until_blocked
+from tests.fix_workers import wait_until
 from tests.store import calls
 
 TAKE = "SELECT pgjobs_enqueue(%s, idempotency_key => %s)"
@@ -25,6 +31,18 @@ def after_first(name, act):
         if name in sql and acts:
             acts.pop()()
         return result
+
+    return django_connection.execute_wrapper(wrapper)
+
+
+def before_first(name, act):
+    """Call ``act`` once, before the first statement of that name."""
+    acts = [act]
+
+    def wrapper(execute, sql, *rest):
+        if name in sql and acts:
+            acts.pop()()
+        return execute(sql, *rest)
 
     return django_connection.execute_wrapper(wrapper)
 
@@ -98,3 +116,72 @@ def test_a_throttled_key_that_was_released_is_taken_in_order(connect, background
 
     futures[0].result(TIMEOUT)
     assert [job.created for job in jobs] == [True, True]
+
+
+def test_a_replace_that_saw_the_holder_finish_and_one_that_did_not(connection, background):
+    """Both are about to insert. Neither may have the record of the latest job yet."""
+    request = noop.using(idempotency_key="k", replace=True)
+    request.enqueue()
+    (holder,) = calls.claim_jobs(connection).jobs
+    ActiveJob.objects.update(locked_at=F("locked_at") - STARTS_WITHIN)
+    both, futures = Barrier(2, timeout=TIMEOUT), []
+    is_blocked = "SELECT bool_or(%s = ANY (pg_blocking_pids(pid))) FROM pg_stat_activity"
+
+    def replace_later():
+        django_connection.ensure_connection()
+        with closing(django_connection), before_first("enqueue_job ", pause):
+            return request.enqueue()
+
+    def pause():
+        both.wait()
+        both.wait()
+
+    def finish():
+        calls.complete(connection, holder)
+        futures.append(background(replace_later))
+        both.wait()
+
+    def let_it_insert():
+        both.wait()
+        pid = django_connection.connection.info.backend_pid
+        wait_until(
+            lambda: futures[0].done() or connection.execute(is_blocked, [pid]).fetchone()[0],
+            "the other call has inserted its job",
+        )
+
+    with after_first("find_duplicates", finish), before_first("enqueue_job ", let_it_insert):
+        job = request.enqueue()
+
+    assert job.id == futures[0].result(TIMEOUT).id == ActiveJob.objects.get().id
+    assert job.outcome == "replaced"
+
+
+def test_higher_keys_are_released_if_the_record_of_a_lower_one_is_locked(connect, background):
+    observer, other = connect(), connect()
+    prepared = [noop.using(idempotency_key=key, replace=True).prepare() for key in "12"]
+    futures = []
+
+    def take_both():
+        with other.transaction(force_rollback=True):
+            keep_latest(other, [prepared[0].row], [0])
+            other.execute(TAKE, [noop.name, "2"])
+
+    def cross():
+        futures.append(background(take_both))
+        wait_until_blocked(observer, other)
+
+    # Keeps the test independent of how soon the call gives way on a busy machine.
+    other.execute("SET deadlock_timeout = '1min'")
+    with after_first("enqueue_jobs", cross):
+        jobs = enqueue_many(prepared)
+
+    futures[0].result(TIMEOUT)
+    assert [job.created for job in jobs] == [True, True]
+
+
+def test_replacing_many_jobs_keeps_the_callers_lock_timeout(db):
+    with django_connection.cursor() as cursor:
+        cursor.execute("SET LOCAL lock_timeout = '7s'")
+        enqueue_many(noop.using(idempotency_key=key, replace=True).prepare() for key in "12")
+
+        assert cursor.execute("SHOW lock_timeout").fetchone() == ("7s",)
