@@ -23,7 +23,6 @@ from ..store.gates.dependencies import (
     resolve_dependents,
     watch_jobs,
 )
-from ..store.waits import resume_waiters
 
 #: Rounds per call, so that a long chain doesn't delay the caller. Maintenance does the rest.
 _ROUNDS: Final = 10
@@ -46,7 +45,6 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
     for _ in range(_ROUNDS):
         if not left:
             break
-        queues += resume_waiters(connection, map(id_of, left))
         sent = resolve_dependents(connection, left)
         cancelled: set[str] = set()
         if any(job.needs_lock for job in sent):

@@ -1,4 +1,4 @@
--- resolve_dependents: unblock the dependents of jobs and batches that have finished.
+-- resolve_dependents: unblock the dependents, and resume the waiters, of jobs and batches that have finished.
 --
 -- gates      text[]    'job ID' or 'batch ID', without duplicates
 -- ids        bigint[]  the id in each gate
@@ -13,8 +13,9 @@
 -- there) or `reason` (its condition is not met, and the caller must cancel it). If all three are null, the
 -- job is scheduled for later, or it runs because of a failure and stays blocked unless is_locked. `needs_lock`
 -- is true for such a job, and for one with a reason. For `is_unneeded`, see the fragment verdicts.
+-- Also returns `id` and `queue_name` of up to 500 resumed workflows. For those that it leaves, see find_unsettled.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
--- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
+-- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch, pgjobs_steps_awaited
 WITH hint AS MATERIALIZED (@commit_without_waiting()),
 -- CASE fixes the evaluation order: a batch is closed only if it has dependents and no unfinished member.
 ended AS MATERIALIZED (
@@ -95,6 +96,26 @@ sent AS (
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT DISTINCT sent.held_by FROM sent WHERE sent.held_by IS NOT NULL
+),
+-- The rest resumes suspended workflows, whose waits check again. With CASE, a job without waiters costs one probe.
+awaited AS MATERIALIZED (
+    SELECT given.id
+    FROM unnest(%(ids)s::bigint[]) AS given (id)
+    WHERE CASE
+        WHEN (SELECT true FROM pgjobs_steps AS step WHERE step.awaited_id = given.id LIMIT 1) THEN @has_finished(given.id)
+    END
+),
+suspended AS MATERIALIZED (
+    SELECT found.id
+    FROM awaited
+    CROSS JOIN LATERAL (
+        @waiters_of(awaited.id, FOR NO KEY UPDATE SKIP LOCKED)
+        LIMIT 500
+    ) AS found
+    LIMIT 500
+),
+resumed AS (
+    @resume(ARRAY(SELECT suspended.id FROM suspended)), jobs_active.id
 )
 SELECT sent.id,
     CASE WHEN sent.status = 'pending' THEN sent.queue_name END AS queue_name,
@@ -106,3 +127,6 @@ FROM sent
 UNION ALL
 SELECT held.id, NULL, NULL, held.reason, true, held.is_unneeded
 FROM held
+UNION ALL
+SELECT resumed.id, resumed.queue_name, NULL, NULL, false, false
+FROM resumed
