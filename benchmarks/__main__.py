@@ -26,6 +26,7 @@ from . import (
     idle,
     listeners,
     measurements,
+    network,
     raw,
     revisions,
     scaling,
@@ -60,6 +61,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "sleepers": steps.run_sleepers,
     "upgrade": upgrade.run,
     "revisions": revisions.run,
+    "network": network.run,
     "peers": comparing.run,
 }
 NAMES: Final = [peer.name for peer in PEERS]
@@ -96,7 +98,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
     parser.add_argument("--case", action="append", choices=handlers.CASES, help="of `handlers`")
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
-    parser.add_argument("--peer-python", metavar="PATH", help="interpreter for the other queues")
+    parser.add_argument("--peer-python", metavar="PATH", help="interpreter of the compared queues")
     parser.add_argument("--revision", default="HEAD", help="that `revisions` compares with")
     return parser
 

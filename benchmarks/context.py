@@ -19,7 +19,7 @@ class Context:
         server_url: the URL of any database on the server to measure.
         is_quick: rough figures in about a tenth of the time.
         report: collects the results.
-        peer_python: the interpreter of other queues' environments, or None for the newest.
+        peer_python: the interpreter of the compared queues, or None for the newest.
         peers: names of the queues to compare with.
         cases: names of the cases of ``handlers`` to measure.
         revision: the git revision to compare with.

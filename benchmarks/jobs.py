@@ -112,6 +112,23 @@ def save_order_limited(*, order_id: int) -> None:
     save_order.definition.function(order_id=order_id)
 
 
+@job
+def query() -> None:
+    """Run one query."""
+    Order.objects.exists()
+
+
+@job(atomic=True)
+def query_atomic() -> None:
+    """Run one query in the transaction that completes the job."""
+    Order.objects.exists()
+
+
+@job(at_a_time=1)
+def nothing_limited() -> None:
+    """Do nothing, one job at a time."""
+
+
 @job(limits=[Limit("wide", at_a_time=1_000)])
 def limited() -> None:
     """Do nothing, within a limit that is never full."""

@@ -107,6 +107,7 @@ def worker(
     program: Sequence[str] = ("-m", "django"),
     log_level: str = "WARNING",
     conn_max_age: int | None = None,
+    url: str | None = None,
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
@@ -117,6 +118,7 @@ def worker(
         program: arguments of the interpreter, before the command.
         log_level: of its log.
         conn_max_age: Django's setting.
+        url: replaces DATABASE_URL.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
@@ -125,6 +127,8 @@ def worker(
         "BENCHMARK_CONN_MAX_AGE": json.dumps(conn_max_age),
         VARIABLE: str(waits or ""),
     }
+    if url:
+        environment["DATABASE_URL"] = url
     command = python(*program, "pgjobs_worker", *options)
     with running(command, environment=environment) as child:
         yield child

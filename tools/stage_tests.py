@@ -24,7 +24,7 @@ def stage(target: Path) -> None:
         if entry.name.startswith(".") or entry.name in LEFT_OUT:
             continue
         if entry.is_dir():
-            ignored = shutil.ignore_patterns("__pycache__", "_build", ".venvs")
+            ignored = shutil.ignore_patterns("__pycache__", "_build")
             shutil.copytree(entry, target / entry.name, ignore=ignored)
         else:
             shutil.copy2(entry, target)

@@ -31,7 +31,7 @@ class Peer:
 
     @property
     def is_ours(self) -> bool:
-        """True for django-pgjobs, which runs in the environment of the benchmarks."""
+        """True for django-pgjobs, which runs from the checkout."""
         return not self.requirements
 
     @property

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -69,40 +68,52 @@ Producers = Mapping[Entry, Callable[[str], float]]
 
 
 def run(context: Context) -> None:
-    """Measure every queue; print them, and ours against each.
-
-    The queues take turns, and medians count, so that a busy machine slows all of them.
-    """
-    python = context.peer_python or newest_python()
-    entries = [
-        Entry(peer) for peer in (*OURS, *PEERS) if peer.is_ours or peer.name in context.peers
-    ]
-    rounds = context.pick(3, 1)
+    """Measure every queue; print them, and ours against each."""
+    others = [peer for peer in PEERS if peer.name in context.peers]
     with ExitStack() as stack:
-        for entry in entries:
-            with entry.guarded():
-                _set_up(stack, context, entry, python)
-        for number in range(rounds):
-            print(f"  throughput, round {number + 1}", flush=True)
-            # Reversed in every other round, so that a steady drift favors no queue.
-            for entry in _working(entries[::-1] if number % 2 else entries):
-                with entry.guarded():
-                    _measure_throughput(context, entry)
-        print("  latency and single enqueues", flush=True)
-        producers = {e: stack.enter_context(e.program.producer()) for e in _working(entries)}
-        _measure_latency(producers, rounds, seconds=context.pick(18, 3))
-        for _ in range(rounds):
-            _measure_enqueues(producers, turns=context.pick(10, 3))
+        entries = set_up(stack, context, [*OURS, *others])
+        measure(context, entries, turn=context.pick(3, 1), idle=context.pick(18, 3))
     _report(context, entries)
 
 
-def _working(entries: Sequence[Entry] | Producers) -> list[Entry]:
+def set_up(stack: ExitStack, context: Context, peers: Sequence[Peer]) -> list[Entry]:
+    """Install the queues on the same Python, and give each a database until ``stack`` closes."""
+    python = context.peer_python or newest_python()
+    entries = [Entry(peer) for peer in peers]
+    for entry in entries:
+        with entry.guarded():
+            _set_up(stack, context, entry, python)
+    return entries
+
+
+def measure(context: Context, entries: Sequence[Entry], *, turn: float, idle: float) -> None:
+    """Measure throughput for ``turn`` seconds per round, and latency for ``idle`` seconds.
+
+    The queues take turns, and medians count, so that a busy machine slows all of them.
+    """
+    rounds = context.pick(3, 1)
+    for number in range(rounds):
+        print(f"  throughput, round {number + 1}", flush=True)
+        # Reversed in every other round, so that a steady drift favors no queue.
+        for entry in working(entries[::-1] if number % 2 else entries):
+            with entry.guarded():
+                _measure_throughput(context, entry, turn)
+    print("  latency and single enqueues", flush=True)
+    with ExitStack() as stack:
+        producers = {e: stack.enter_context(e.program.producer()) for e in working(entries)}
+        _measure_latency(producers, rounds, seconds=idle)
+        for _ in range(rounds):
+            _measure_enqueues(producers, turns=context.pick(10, 3))
+
+
+def working(entries: Sequence[Entry] | Producers) -> list[Entry]:
+    """Return the entries that have had no problem."""
     return [entry for entry in entries if not entry.problem]
 
 
 def _set_up(stack: ExitStack, context: Context, entry: Entry, python: str) -> None:
     peer = entry.peer
-    interpreter = Path(sys.executable) if peer.is_ours else environment(peer, python)
+    interpreter = environment(peer, python)
     entry.versions = {"version": version(peer, interpreter), "Python": python_version(interpreter)}
     url = stack.enter_context(database(context.server_url, peer.slug))
     directory = stack.enter_context(TemporaryDirectory())
@@ -110,9 +121,9 @@ def _set_up(stack: ExitStack, context: Context, entry: Entry, python: str) -> No
     entry.program.run("setup")
 
 
-def _measure_throughput(context: Context, entry: Entry) -> None:
+def _measure_throughput(context: Context, entry: Entry, seconds: float) -> None:
     expected = max(entry.figures["jobs/s"], default=_FIRST_RATE)
-    rates = throughput.measure(entry.program, context.server_url, context.pick(3, 1), expected)
+    rates = throughput.measure(entry.program, context.server_url, seconds, expected)
     for name, rate in rates.items():
         entry.figures[name].append(rate)
 
@@ -124,13 +135,13 @@ def _measure_latency(producers: Producers, rounds: int, *, seconds: float) -> No
             stack.enter_context(entry.program.worker())
         # The first jobs wait for startup, and open connections.
         for _ in range(3):
-            _send_to_each(_working(producers), producers)
+            _send_to_each(working(producers), producers)
         for _ in range(rounds):
             order = sample(list(producers), len(producers))
             until, passes = monotonic() + seconds, []
-            while monotonic() < until and _working(order):
-                passes.append(_send_to_each(_working(order), producers))
-            for entry in _working(order):
+            while monotonic() < until and working(order):
+                passes.append(_send_to_each(working(order), producers))
+            for entry in working(order):
                 waits = [one[entry] for one in passes]
                 entry.waits += waits
                 entry.figures["p50 ms"].append(median(waits))
@@ -158,10 +169,10 @@ def _measure_enqueues(producers: Producers, *, turns: int) -> None:
     """Measure a round of single enqueues in short turns: a commit's time drifts within seconds."""
     rates = defaultdict(list)
     for _ in range(turns):
-        for entry in _working(producers):
+        for entry in working(producers):
             with entry.guarded():
                 rates[entry].append(producers[entry]("single"))
-    for entry in _working(producers):
+    for entry in working(producers):
         entry.figures["single enqueues/s"].append(median(rates[entry]))
 
 
@@ -169,8 +180,8 @@ def _report(context: Context, entries: Sequence[Entry]) -> None:
     report = context.report
     default, tuned, tuned_async, *others = entries
     for entry in entries:
-        report.add("peers", _row(entry))
-    for other in _working(others):
+        report.add("peers", row_of(entry))
+    for other in working(others):
         ratios = {
             "queue": other.peer.name,
             "jobs/s": _ratio(default, other, "jobs/s"),
@@ -191,7 +202,7 @@ def _report(context: Context, entries: Sequence[Entry]) -> None:
         "peers: versions and settings",
         ["queue", "version", "Python", "settings", "problem"],
     )
-    if _working(others):
+    if working(others):
         report.print_table(
             "peers_ratios",
             "peers: how many times better django-pgjobs is, with its defaults unless tuned "
@@ -200,7 +211,8 @@ def _report(context: Context, entries: Sequence[Entry]) -> None:
         )
 
 
-def _row(entry: Entry) -> dict[str, Any]:
+def row_of(entry: Entry) -> dict[str, Any]:
+    """Return the medians and settings of a queue, for the report."""
     return {
         "queue": entry.peer.name,
         **entry.versions,

@@ -5,14 +5,15 @@ from __future__ import annotations
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Final
 
 from tools.interpreters import find_python
+from tools.postgres_binaries import home
 
+from ..processes import CHECKOUT
 from .catalogue import Peer
-
-HOME: Final = Path(__file__).resolve().parent.parent / ".venvs"
 
 _TIMEOUT: Final = 300
 
@@ -37,22 +38,30 @@ def environment(peer: Peer, python: str) -> Path:
     Raises:
         Unavailable: pip does not install it.
     """
-    directory = HOME / peer.name
+    directory = home() / "peers" / f"{peer.package}-{python_version(Path(python))}"
     interpreter = directory / "bin" / "python"
     if not (directory / ".ready").exists():
         shutil.rmtree(directory, ignore_errors=True)
         # Not every interpreter ships with pip, so our own pip installs the packages.
         _run([python, "-m", "venv", "--without-pip", str(directory)])
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
-        _run([*pip, "--python", str(interpreter), "install", *peer.requirements])
+        _run([*pip, "--python", str(interpreter), "install", *_requirements(peer)])
         (directory / ".ready").touch()
     return interpreter
+
+
+def _requirements(peer: Peer) -> list[str]:
+    if not peer.is_ours:
+        return list(peer.requirements)
+    # The package itself is imported from the checkout, in which every program runs.
+    project = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]
+    return [*project["dependencies"], "psycopg[binary]", "django-environ"]
 
 
 def version(peer: Peer, interpreter: Path) -> str:
     """Return the installed version of a queue."""
     code = f"from importlib.metadata import version; print(version({peer.package!r}))"
-    return _run([str(interpreter), "-c", code]).strip()
+    return _run([sys.executable if peer.is_ours else str(interpreter), "-c", code]).strip()
 
 
 def python_version(interpreter: Path) -> str:

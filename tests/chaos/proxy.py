@@ -65,7 +65,7 @@ class Proxy:
         self._links: set[Link] = set()
         self._latency = 0.0
         self._is_mute = False
-        self._loop = asyncio.new_event_loop()
+        self._loop = self._new_loop()
         self._thread = threading.Thread(target=self._run, name="proxy", daemon=True)
         self._listening = threading.Event()
         self._closing = asyncio.Event()
@@ -123,6 +123,9 @@ class Proxy:
         self.delay(0.0)
         self.unmute()
         self.lighten()
+
+    def _new_loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.new_event_loop()
 
     def _do(self, act: Callable[[], object]) -> None:
         done = threading.Event()
