@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
+
+#: In seconds.
+DAY, MIDNIGHT_MARGIN = 86_400, 30
 
 # Runs are repeatable unless PGJOBS_EXAMPLES asks for a search, as in the stateful test.
 settings.register_profile(
@@ -33,3 +37,9 @@ def shipped_admin_timeout() -> Iterator[str]:
         patch.setattr("django_pgjobs.administration.bulk.previews._AT_ONCE", "30s")
         patch.setattr("django_pgjobs.administration.bulk.previews._SECONDS", 30.0)
         yield shipped
+
+
+def pytest_runtest_setup() -> None:
+    """Start no test just before midnight UTC, when the history's partition of "today" changes."""
+    if (left := -time.time() % DAY) < MIDNIGHT_MARGIN:
+        time.sleep(left + 1)

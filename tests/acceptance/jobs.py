@@ -364,7 +364,7 @@ def stuck(context: JobContext, pipe: str) -> None:
 def _stall_once(context: JobContext, gate: str) -> None:
     """Report progress for longer than a lease; then stall, in the first attempt."""
     note(context, "start")
-    until = monotonic() + 2
+    until = monotonic() + (4 if context.attempt == 1 else 0)
     while monotonic() < until:
         context.progress(monotonic(), message="moving")
         threading.Event().wait(0.01)
@@ -374,19 +374,19 @@ def _stall_once(context: JobContext, gate: str) -> None:
     note(context, "end")
 
 
-@job(max_attempts=2, progress_timeout=timedelta(seconds=0.5))
+@job(max_attempts=2, progress_timeout=timedelta(seconds=2))
 def stall_in_thread(context: JobContext, gate: str) -> None:
     """Stall in a thread."""
     _stall_once(context, gate)
 
 
-@job(queue="apart", max_attempts=2, progress_timeout=timedelta(seconds=0.5), pool="processes")
+@job(queue="apart", max_attempts=2, progress_timeout=timedelta(seconds=2), pool="processes")
 def stall_in_process(context: JobContext, gate: str) -> None:
     """Stall in a process."""
     _stall_once(context, gate)
 
 
-@job(max_attempts=2, progress_timeout=timedelta(seconds=0.5))
+@job(max_attempts=2, progress_timeout=timedelta(seconds=2))
 async def stall_in_loop(context: JobContext, gate: str) -> None:
     """Stall in the event loop."""
     await asyncio.to_thread(_stall_once, context, gate)

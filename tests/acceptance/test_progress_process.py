@@ -9,7 +9,7 @@ from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process
 
-DURATIONS = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.2}
+DURATIONS = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.2}
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_only_a_stalled_handler_loses_its_lease(processes, tmp_path, handler):
 
     processes.wait_for_status(job.id, "completed")
     outcome, has_moved = processes.connection.execute(
-        "SELECT outcome, finished_at - started_at > interval '2.5 s' FROM job_attempts "
+        "SELECT outcome, finished_at - started_at > interval '5 s' FROM job_attempts "
         "WHERE job_id = %s",
         [job.id],
     ).fetchone()
