@@ -5,11 +5,14 @@ VENV := .venv
 BIN := $(VENV)/bin
 # One stamp per set of packages. Newer than pyproject.toml: nothing to install.
 READY := $(VENV)/.ready
+READY_FOR_DEMO := $(VENV)/.ready-for-demo
 READY_FOR_DOCS := $(VENV)/.ready-for-docs
 PIP := $(PYTHON) -m pip --disable-pip-version-check --python $(BIN)/python --quiet
-# Some environments forbid bytecode: hundreds of processes would compile the package again. The
-# development mode is without its checks of memory, which are slow and find faults of C only.
-PYTEST := PYTHONDONTWRITEBYTECODE= PYTHONDEVMODE=1 PYTHONMALLOC=pymalloc $(BIN)/python -m pytest
+# Python compiles the few modules that are used, once. Some environments forbid that.
+export PIP_COMPILE := false
+unexport PYTHONDONTWRITEBYTECODE
+# The development mode is without its checks of memory, which are slow and find faults of C only.
+PYTEST := PYTHONDEVMODE=1 PYTHONMALLOC=pymalloc $(BIN)/python -m pytest
 
 # Options of pytest, as in: make pytest PYTEST_OPTIONS="-x -k claim"
 PYTEST_OPTIONS ?= -n logical --dist worksteal
@@ -32,14 +35,14 @@ export DJANGO_SETTINGS_MODULE ?= tests.settings
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: $(READY) ## run the example shop from beginning to end, and print what happened
+demo: $(READY_FOR_DEMO) ## run the example shop from beginning to end, and print what happened
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.demo
 
-serve: $(READY) ## open the example shop, with jobs in every state to look at in its admin
+serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to look at in its admin
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
 
 # Each of the checks uses only one CPU.
-test: $(READY) ## check and test everything
+test: $(READY) ## run the checks, and the quick tests of every feature
 	$(MAKE) --no-print-directory --jobs 2 --output-sync mypy pyright lint migrations || failed=1; \
 	    $(MAKE) --no-print-directory pytest && test -z "$$failed"
 
@@ -60,11 +63,11 @@ pyright: $(READY)
 migrations: $(READY) ## check that models and migrations agree
 	$(BIN)/python tools/postgres.py run -- $(BIN)/python -m django makemigrations --check --dry-run
 
-pytest: $(READY) ## run the tests only
-	$(PYTEST) $(PYTEST_OPTIONS)
+pytest: $(READY) ## run the quick tests only
+	$(PYTEST) -m quick $(PYTEST_OPTIONS)
 
-thorough: $(READY) ## run the further cases that `make test` leaves out
-	$(PYTEST) -m thorough $(PYTEST_OPTIONS)
+thorough: $(READY) ## run the tests that `make test` leaves out
+	$(PYTEST) -m "not quick" $(PYTEST_OPTIONS)
 
 explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=1
 	PGJOBS_SCHEDULES=$(SCHEDULES) PGJOBS_SEED=$(SEED) \
@@ -173,6 +176,10 @@ $(BIN)/python:
 # Its own pip is for tools/postgres.py, which may fetch a server with it.
 $(READY): pyproject.toml | $(BIN)/python
 	$(PIP) install pip --editable ".[dev]"
+	touch $@ $(READY_FOR_DEMO)
+
+$(READY_FOR_DEMO): pyproject.toml | $(BIN)/python
+	$(PIP) install pip --editable ".[demo]"
 	touch $@
 
 $(READY_FOR_DOCS): pyproject.toml $(READY)

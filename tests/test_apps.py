@@ -149,6 +149,7 @@ def test_an_import_needs_no_settings(run):
     assert run(program) == ["__main__.send", "False"]
 
 
+@pytest.mark.essential
 def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
     program = """
         import sys

@@ -126,6 +126,7 @@ def test_a_worker_warns_of_an_unconfigured_pooler(pooled_url, connection, tmp_pa
         assert "through a pooler" in worker.output()
 
 
+@pytest.mark.essential
 def test_a_worker_listens_on_a_direct_connection(pooled_url, connection, tmp_path):
     """Its next poll would be in five minutes."""
     environment = {

@@ -60,6 +60,7 @@ def is_gone(pid):
         return True
 
 
+@pytest.mark.essential
 def test_a_job_that_asks_for_it_runs_in_a_process_of_its_own(processes, tmp_path):
     (tmp_path / "gate").touch()
     worker = processes.worker("--queues", "apart,default")

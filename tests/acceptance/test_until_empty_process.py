@@ -16,6 +16,7 @@ from tests.fix_workers import wait_until
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.essential
 def test_a_worker_ends_when_no_job_is_left_that_could_run_now(processes):
     enqueue_many(quick.prepare(number=number) for number in range(500))
     enqueue_late.enqueue()

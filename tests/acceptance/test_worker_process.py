@@ -46,6 +46,7 @@ def test_ten_thousand_jobs_run_once_each_in_two_workers(processes):
     processes.check_invariants(enqueued)
 
 
+@pytest.mark.essential
 def test_a_job_of_a_killed_worker_runs_again(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.maintenance()
@@ -89,6 +90,7 @@ def test_by_default_a_job_of_a_killed_worker_runs_again_within_a_minute(processe
     assert monotonic() - killed_at < 60
 
 
+@pytest.mark.essential
 def test_a_worker_stopped_past_its_lease_cannot_finish_its_job(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -141,13 +143,13 @@ def test_a_running_job_sees_its_cancellation_before_the_next_heartbeat(processes
 )
 def test_a_job_longer_than_four_leases_runs_once(processes, tmp_path, handler):
     gate = tmp_path / "gate"
-    durations = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3}
+    durations = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
     job = handler.enqueue(gate=str(gate))
     processes.maintenance(durations)
     processes.worker(durations=durations)
     processes.wait_for_start(job.id)
 
-    query = "SELECT clock_timestamp() > locked_at + interval '6 s' FROM jobs_active WHERE id = %s"
+    query = "SELECT clock_timestamp() > locked_at + interval '12 s' FROM jobs_active WHERE id = %s"
     wait_until(lambda: processes.value(query, job.id), "four leases have passed")
     gate.touch()
 
@@ -177,6 +179,7 @@ def test_what_was_claimed_behind_a_longer_job_runs_elsewhere(processes, tmp_path
     processes.check_invariants([job.id for job in (*learned, long, *others)])
 
 
+@pytest.mark.essential
 def test_sigterm_lets_running_jobs_finish_and_requeues_the_others(processes, tmp_path):
     gate = tmp_path / "gate"
     running = [gated.enqueue(gate=str(gate)).id for _ in range(2)]
@@ -301,6 +304,7 @@ def test_a_job_that_kills_its_worker_is_dead_after_its_attempts(processes):
     processes.check_invariants([job.id])
 
 
+@pytest.mark.essential
 def test_nothing_runs_before_the_commit(processes):
     processes.worker()
     with transaction.atomic():

@@ -155,6 +155,7 @@ def test_a_bulk_action_can_be_stopped(operator, viewer):
     assert ActiveJob.objects.count() == 2
 
 
+@pytest.mark.slow
 def test_the_log_lists_a_bulk_action_once_and_can_be_filtered(operator):
     for _ in range(3):
         factories.dead_job()

@@ -244,6 +244,7 @@ def alias(django_db_setup):
     del connections["elsewhere"], connections.settings["elsewhere"]
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True, databases=["default", "elsewhere"])
 def test_config_is_read_and_written_in_the_database_of_the_jobs(alias, tables, operator, settings):
     settings.PGJOBS = {"DATABASE": alias}

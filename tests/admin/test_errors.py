@@ -90,6 +90,7 @@ def test_messages_need_the_permission_to_see_payloads(client_of):
     assert "vat_id" not in page
 
 
+@pytest.mark.slow
 def test_a_muted_error_is_no_problem_until_a_release_or_ten_times_as_many(operator, connection):
     factories.dead_job(fingerprint="f")
     fail()

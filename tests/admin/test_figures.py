@@ -46,6 +46,7 @@ def test_a_pool_that_a_queue_cannot_use_does_not_count_toward_its_slots(connecti
     assert [row.state.slots for row in admin_client.get(ADMIN).context["queues"]] == [100, 10]
 
 
+@pytest.mark.slow
 def test_queues_and_tenants_with_only_blocked_jobs_are_shown(admin_client):
     blocked_job(queue_name="hooks", tenant_id=1042)
 
@@ -110,6 +111,7 @@ def test_a_batch_finishes_with_its_last_job_whatever_its_id(admin_client):
     assert line.took == timedelta(minutes=9)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("tables")
 def test_a_callback_that_cannot_run_is_shown_as_cancelled(admin_client):
     batch = enqueue_batch([noop.prepare()], on_success=noop.prepare())
@@ -124,6 +126,7 @@ def test_a_callback_that_cannot_run_is_shown_as_cancelled(admin_client):
     assert "still not met" in again.text
 
 
+@pytest.mark.slow
 def test_pages_and_actions_work_without_time_zones(connection, admin_client, settings, request):
     settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
     connections.close_all()
@@ -149,6 +152,7 @@ def test_pages_and_actions_work_without_time_zones(connection, admin_client, set
     assert not ActiveJob.objects.filter(status="pending", queue_name="email")
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_findings_are_shown_without_time_zones(connect, admin_client, settings, request, capsys):
     """Their times are stored as JSON, so they have a time zone even without USE_TZ."""

@@ -39,6 +39,7 @@ def test_only_tabs_that_the_user_may_view_are_shown(client_of, viewer):
     assert few == ["Overview", "Workers", "Limits"]
 
 
+@pytest.mark.slow
 def test_lists_and_detail_pages_use_the_layout(operator):
     job, queue = factories.dead_job(), factories.PausedQueueFactory()
     pages = {

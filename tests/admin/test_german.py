@@ -63,6 +63,7 @@ def night():
     ]
 
 
+@pytest.mark.slow
 def test_no_page_is_left_in_english(operator, night, german):
     pages = [
         reverse("admin:app_list", args=["django_pgjobs"]),

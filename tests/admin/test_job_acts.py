@@ -37,6 +37,7 @@ def state():
     return [list(model.objects.order_by("pk").values()) for model in (ActiveJob, CompletedJob)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ACTIONS)
 def test_an_action_is_confirmed_performed_and_logged(client_of, name):
     permissions, make, given = ACTIONS[name]

@@ -144,6 +144,7 @@ def test_the_figures_need_the_permission_to_view_finished_jobs(client_of):
     assert client_of("view_activejob").get(path("name")).context["day"] is None
 
 
+@pytest.mark.slow
 def test_each_action_needs_its_own_permission(client_of):
     pages = {"pause_queue": "pause-job", "move_job": "move", "enqueue_job": "enqueue"}
 
@@ -169,6 +170,7 @@ def test_a_name_is_paused_and_resumed(manager):
     assert not JobPause.objects.exists()
 
 
+@pytest.mark.slow
 def test_jobs_are_moved_and_refusals_are_explained(manager):
     fits, _ = (factories.pending_job(job_name="old", payload={n: 1}) for n in ("number", "other"))
     asked = manager.get(path("move", "old"))

@@ -35,6 +35,7 @@ def boxes_of(page):
     return {node.key: (node, x, y) for node, x, y in page.context["relatives"].graph.boxes}
 
 
+@pytest.mark.slow
 def test_the_stack_and_log_are_shown_on_request(operator, viewer):
     job = factories.running_job()
     button = url("activejob", "act-inspect", job.id)
@@ -51,6 +52,7 @@ def test_the_stack_and_log_are_shown_on_request(operator, viewer):
         assert text not in page_of(viewer, job).text
 
 
+@pytest.mark.slow
 def test_a_force_stop_is_confirmed_and_audited(operator, viewer):
     job = factories.running_job()
     button = url("activejob", "act-force-stop", job.id)
@@ -79,6 +81,7 @@ def test_the_graph_shows_the_whole_chain(viewer):
     assert boxes[last.id][0].url == url("activejob", "change", last.id)
 
 
+@pytest.mark.slow
 def test_a_long_chain_runs_downward_and_is_cut(viewer):
     chain = [enqueue("tests.noop")]
     for _ in range(NODES_AT_MOST + 10):
@@ -102,6 +105,7 @@ def test_the_graph_hides_the_jobs_of_other_tenants(viewer, settings):
     assert ("mail" in node.name, node.state) == (False, "")
 
 
+@pytest.mark.slow
 def test_the_blocking_job_and_the_worker_are_links(viewer, client_of):
     worker = factories.JobWorkerFactory()
     running = factories.running_job(worker=worker.pk)

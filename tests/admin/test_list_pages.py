@@ -69,6 +69,7 @@ def test_a_worker_is_drained_after_confirmation_and_resumed_without_one(operator
     assert not JobWorker.objects.get().is_draining
 
 
+@pytest.mark.slow
 def test_the_tenant_that_waits_longest_comes_first_with_the_reason(operator):
     now = factories.server_now()
     factories.PausedQueueFactory(queue_name="email")
@@ -268,6 +269,7 @@ def fill():
         factories.pending_job(batch_id=factories.JobBatchFactory().pk)
 
 
+@pytest.mark.slow
 def test_a_viewer_gets_no_buttons_and_cannot_run_actions(client_of):
     fill()
     client = client_of(*VIEW_ALL)
@@ -288,6 +290,7 @@ def test_a_viewer_gets_no_buttons_and_cannot_run_actions(client_of):
     assert not JobWorker.objects.filter(is_draining=True).exists()
 
 
+@pytest.mark.slow
 def test_a_list_needs_its_view_permission(client_of):
     for model in (*LISTS, "breaker"):
         others = [name for name in VIEW_ALL if name != f"view_{model}"]
@@ -301,6 +304,7 @@ def names_of(ids):
     return {tenant: {7: "Vinyl & Co", 8: "Teeladen"}[tenant] for tenant in ids}
 
 
+@pytest.mark.slow
 def test_tenants_have_the_names_that_the_project_knows(admin_client, settings):
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.names_of"}
     job = factories.pending_job(tenant_id=7)

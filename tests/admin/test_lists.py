@@ -70,6 +70,7 @@ def test_an_empty_list_is_shown(viewer, model):
     assert viewer.get(url(model)).status_code == 200
 
 
+@pytest.mark.slow
 def test_times_outside_pythons_range_do_not_break_the_pages(viewer):
     job, dead = factories.pending_job(), factories.dead_job()
     with connection.cursor() as cursor:
@@ -83,6 +84,7 @@ def test_times_outside_pythons_range_do_not_break_the_pages(viewer):
         assert viewer.get(url(model, "change", key)).status_code == 200
 
 
+@pytest.mark.slow
 def test_each_state_has_a_tab_with_a_count_and_a_list(viewer):
     jobs = one_of_each()
     tabs = viewer.get(JOBS).context["tabs"]
@@ -130,6 +132,7 @@ def test_a_count_stops_at_a_limit(viewer, monkeypatch):
     assert {tab.label: tab.count for tab in tabs}["Pending"] == "2+"
 
 
+@pytest.mark.slow
 def test_the_whole_history_is_counted_roughly_and_each_state_by_itself(viewer, monkeypatch):
     monkeypatch.setattr(counts, "COUNTED_AT_MOST", 20)
     for status in ["cancelled"] * 3 + ["dead"]:
@@ -151,6 +154,7 @@ def test_a_dead_job_marks_an_incomplete_count_of_similar_jobs(viewer, monkeypatc
     assert "2+ other jobs" in viewer.get(url("completedjob", "change", job.pk)).text
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.parametrize("status", ["completed", "dead", ""])
 def test_pages_include_jobs_that_finished_out_of_id_order(viewer, monkeypatch, status):
@@ -164,6 +168,7 @@ def test_pages_include_jobs_that_finished_out_of_id_order(viewer, monkeypatch, s
     assert on_all_pages(viewer, status) == [job.pk for job in reversed(jobs)]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("status", ["dead", "scheduled"])
@@ -182,6 +187,7 @@ def test_no_job_is_lost_in_the_hour_that_repeats_when_dst_ends(viewer, settings,
     assert on_all_pages(viewer, status) == [job.pk for job in jobs]
 
 
+@pytest.mark.slow
 def test_the_list_and_the_job_agree_that_an_unresponsive_worker_serves_no_queue(viewer):
     last_seen = factories.server_now() - timedelta(seconds=31)
     factories.JobWorkerFactory(heartbeat_at=last_seen, queues=["default"])
@@ -203,6 +209,7 @@ def on_all_pages(client, status):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.parametrize("status", ["running", "pending", "scheduled", "blocked", "dead", None])
 def test_every_job_is_on_one_page_of_its_list(viewer, status):
@@ -229,6 +236,7 @@ def test_every_job_is_on_one_page_of_its_list(viewer, status):
     assert status != "dead" or seen == jobs[::-1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("short_scans")
 def test_a_rare_match_is_found_by_continuing_a_limited_scan(operator):
     wanted = [factories.pending_job(payload={"order_id": 7}).pk]
@@ -255,6 +263,7 @@ def test_running_jobs_are_found_however_many_jobs_are_newer(viewer):
     assert (ids(response), response.context["next"]) == ([wanted.pk], None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "search",
     [
@@ -449,6 +458,7 @@ def test_the_url_of_the_job_list_cannot_filter_by_a_column_either(operator):
     assert ids(response) == [job.pk]
 
 
+@pytest.mark.slow
 def test_invalid_ids_redirect_or_are_not_found(operator):
     for model in ("activejob", "completedjob", "tenantconfig", "cronschedule"):
         for key in ("abc", "9" * 30, "9" * 5000, "%00", "-1", "1.5"):
@@ -459,6 +469,7 @@ def test_invalid_ids_redirect_or_are_not_found(operator):
         assert response.status_code in {302, 404}, model
 
 
+@pytest.mark.slow
 def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator):
     factories.pending_job(job_name="tests.noop")
 
@@ -469,6 +480,7 @@ def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator):
     assert ("Cancel all" in by_name, "filter only by" in by_name) == (True, False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

@@ -56,6 +56,7 @@ def test_the_origin_is_the_client_ip_address_or_else_the_hostname(admin_client):
     assert "admin, 10.0.3.7" in admin_client.get(url("auditentry")).text
 
 
+@pytest.mark.slow
 def test_the_csv_has_all_matching_entries_and_escapes_formulas(admin_client):
     entries = AuditEntry.objects.bulk_create(
         AuditEntry(actor="anna", act="pause queue", subject="a", reason="=1+1")

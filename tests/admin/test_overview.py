@@ -49,6 +49,7 @@ def test_a_new_project_is_told_how_to_start(operator, overview_url):
     assert "manage.py pgjobs_worker --maintain" in page.text
 
 
+@pytest.mark.slow
 def test_a_forgotten_queue_comes_first_and_its_button_resumes_it(operator, overview_url):
     pause_with_a_job()
     response = operator.get(overview_url)
@@ -90,6 +91,7 @@ def test_a_capped_count_has_a_plus_sign(viewer, overview_url, monkeypatch):
     assert ">2+</a>" in page
 
 
+@pytest.mark.slow
 def test_open_tabs_share_cached_results_but_a_page_load_reads_fresh_ones(viewer, overview_url):
     def queues(**headers):
         return len(viewer.get(overview_url, headers=headers).context["queues"])
@@ -134,6 +136,7 @@ def test_a_read_only_user_gets_no_buttons(viewer, overview_url):
     assert b"<button" not in response.content.split(b'id="pgjobs"')[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("missing", "word"),
     [("activejob", "paused"), ("completedjob", "dead"), ("jobworker", "unresponsive")],
@@ -161,6 +164,7 @@ def test_a_problem_needs_the_permission_to_view_its_subject(
     assert problem not in strip_tags(unescape(page.text))
 
 
+@pytest.mark.slow
 def test_a_section_that_takes_too_long_is_left_out(operator, overview_url, monkeypatch):
     def sleep():
         connections["default"].cursor().execute("SELECT pg_sleep(60)")
@@ -228,6 +232,7 @@ class TestAForgottenDrain:
         (problem,) = texts_of(operator.get(overview_url))
         assert "maintenance" in problem
 
+    @pytest.mark.slow
     def test_is_shown_on_every_page_that_explains_a_wait(self, operator, job):
         detail = operator.get(url("activejob", "change", job.pk)).text
 
@@ -255,6 +260,7 @@ def test_a_worker_of_another_release_is_marked(operator, settings):
     assert operator.get(url("jobworker")).text.count("release") == current + 1
 
 
+@pytest.mark.slow
 def test_a_locked_table_is_named_before_the_maintenance_process_has_seen_it(
     admin_client, overview_url, connection, monkeypatch, shipped_admin_timeout
 ):

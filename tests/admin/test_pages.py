@@ -43,6 +43,7 @@ def test_the_page_of_a_job_shows_its_events_oldest_first(viewer):
     ]
 
 
+@pytest.mark.slow
 def test_the_page_of_a_job_shows_the_newest_of_very_many_attempts(viewer):
     job = factories.failed_job(attempt=101, max_attempts=500)
 
@@ -85,6 +86,7 @@ def test_the_page_of_a_job_starts_with_a_headline(viewer, make, headline):
     assert re.search(headline, found.text)
 
 
+@pytest.mark.slow
 def test_a_link_to_a_job_shows_it_whichever_table_it_is_in(viewer):
     for job in (factories.completed_job(), factories.pending_job()):
         for model in ("activejob", "completedjob"):
@@ -108,6 +110,7 @@ bank.api.GatewayTimeout: no answer
 """
 
 
+@pytest.mark.slow
 def test_an_error_is_shown_with_the_projects_own_frames(operator, viewer):
     job = factories.failed_job()
     error = {"error_class": "bank.api.GatewayTimeout", "error_message": "no answer"}
@@ -195,6 +198,7 @@ def secret_rows():
     )
 
 
+@pytest.mark.slow
 def test_payloads_results_and_errors_are_hidden(client_of):
     pages = secret_rows()
     editor = client_of(*VIEW_ALL, "change_cronschedule", "add_cronschedule", "run_schedule")
@@ -206,6 +210,7 @@ def test_payloads_results_and_errors_are_hidden(client_of):
     assert "ValueError" in texts[0]
 
 
+@pytest.mark.slow
 def test_payloads_results_and_errors_are_shown_to_those_who_may_see_them(client_of):
     pages = secret_rows()
     client = client_of(*VIEW_ALL, "view_payload")
@@ -282,6 +287,7 @@ def fill(text):
     yield "/admin/"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [*HOSTILE[:3], *(pytest.param(text, marks=pytest.mark.thorough) for text in HOSTILE[3:])],
@@ -353,6 +359,7 @@ def test_a_page_needs_no_script(operator):
     assert '<button class="button">Redrive</button>' in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("said", "shown"),
     [
@@ -369,6 +376,7 @@ def test_the_progress_of_a_running_job_is_shown(client_of, said, shown):
     assert shown in client.get(url("activejob"), {"status": "running"}).content.decode()
 
 
+@pytest.mark.slow
 def test_a_dead_job_leads_to_those_that_died_of_the_same_error(client_of):
     jobs = [factories.dead_job(fingerprint="4be1") for _ in range(3)]
     factories.dead_job(fingerprint="77aa")

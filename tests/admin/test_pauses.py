@@ -38,6 +38,7 @@ def test_a_queue_that_no_job_uses_gets_a_warning(operator):
     assert "No registered job" in page.content.decode()
 
 
+@pytest.mark.slow
 def test_the_resume_page_shows_the_reason_for_the_pause(operator):
     factories.PausedQueueFactory(queue_name="email", pause_reason="The bank is closed.")
 

@@ -30,6 +30,7 @@ def charge(definitions):
     return charge
 
 
+@pytest.mark.slow
 def test_a_clone_of_an_older_job(operator):
     dead = factories.dead_job(**IN_EUROS)
 
@@ -49,6 +50,7 @@ def test_an_older_schedule_that_is_changed(operator):
     assert [run.result for run in run_jobs()] == [500]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fields", [{"payload_version": 3}, {"payload": {}}])
 def test_what_cannot_be_upcast_is_not_copied(operator, fields):
     dead = factories.dead_job(**IN_EUROS | fields)

@@ -40,6 +40,7 @@ def fixes_of(client):
     return {problem.kind: fix for problem, fix in overview_of(client).context["problems"]}
 
 
+@pytest.mark.slow
 def test_each_problem_leads_to_its_remedy(admin_client, site):
     hung = running_for()
     failing(attempts=3, job_name="shop.flaky")
@@ -72,6 +73,7 @@ def test_each_problem_leads_to_its_remedy(admin_client, site):
         assert admin_client.get(fixes[kind].url).status_code == 200, kind
 
 
+@pytest.mark.slow
 def test_a_viewer_gets_links_instead_of_actions(viewer, site):
     running_for()
     factories.pending_job(queue_name="mial", scheduled_at=ago())
@@ -81,6 +83,7 @@ def test_a_viewer_gets_links_instead_of_actions(viewer, site):
     assert all(fixes[kind].url == fixes[kind].about for kind in ("long_running", "unserved_queue"))
 
 
+@pytest.mark.slow
 def test_a_cause_shows_its_consequences(viewer, site):
     factories.LimitFactory()
     hold_limit(site, "limit bank", running_for())
@@ -89,6 +92,7 @@ def test_a_cause_shows_its_consequences(viewer, site):
     assert "Limit &#x27;bank&#x27;" in overview_of(viewer).text
 
 
+@pytest.mark.slow
 def test_the_errors_message_needs_the_permission_to_view_payloads(client_of, site):
     failing(attempts=3)
 

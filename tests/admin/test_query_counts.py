@@ -44,6 +44,7 @@ def add_one_of_everything(number, job):
     enqueue_batch([noop.prepare()])
 
 
+@pytest.mark.slow
 def test_more_rows_need_no_more_queries(admin_client):
     job = factories.failed_job()
     pages = [

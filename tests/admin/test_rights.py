@@ -84,6 +84,7 @@ def post_action(client, model, action, keys, **data):
     return client.post(url(model), data, follow=True)
 
 
+@pytest.mark.slow
 def test_anonymous_visitors_are_asked_to_log_in():
     for path in every_url():
         for response in (Client().get(path), Client().post(path, {})):
@@ -91,6 +92,7 @@ def test_anonymous_visitors_are_asked_to_log_in():
             assert response["Location"].startswith("/admin/login/"), path
 
 
+@pytest.mark.slow
 def test_staff_without_permissions_see_nothing(client_of):
     client = client_of()
 
@@ -107,6 +109,7 @@ def test_saving_a_schedule_needs_the_permission_to_run_it(client_of):
         assert client.post(path, {"job_name": "tests.mail"}).status_code == 403
 
 
+@pytest.mark.slow
 def test_every_post_without_a_csrf_token_is_rejected(client_of):
     client = Client(enforce_csrf_checks=True)
     client.force_login(client_of(*VIEW_ALL, *PERMISSIONS.values()).user)

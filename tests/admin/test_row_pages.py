@@ -88,6 +88,7 @@ def test_a_breaker_shows_its_buttons_errors_and_blocked_jobs(operator, client_of
     assert blocked_lists(operator, response) == [[job.pk]]
 
 
+@pytest.mark.slow
 def test_limits_and_groups_link_to_the_jobs_that_they_block(operator, client_of):
     factories.LimitFactory(name="api", at_a_time=3)
     factories.LimitFactory(name="other", at_a_time=3)

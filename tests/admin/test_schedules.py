@@ -235,6 +235,7 @@ def test_the_version_of_the_arguments_is_that_of_the_job(operator, monkeypatch):
     assert CronSchedule.objects.get().payload_version == 4
 
 
+@pytest.mark.slow
 @pytest.mark.django_db(transaction=True)
 def test_the_pages_work_without_time_zones(tables, operator, settings):
     settings.USE_TZ = False

@@ -117,6 +117,7 @@ def links(response):
     return [note.url for note in response.context["notes"] if note.url]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", ["dead", pytest.param("failed", marks=pytest.mark.thorough)])
 def test_every_spelling_finds_the_job_and_no_other(operator, status):
     add_job(status)

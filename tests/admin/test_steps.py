@@ -89,6 +89,7 @@ def test_values_need_the_payload_permission(operator, viewer):
         assert "<hello>" not in page.text
 
 
+@pytest.mark.slow
 @with_commands
 def test_a_large_or_unreadable_value_leaves_the_page_usable(operator, settings):
     large = started(approve, case="x" * 20_000)
@@ -103,6 +104,7 @@ def test_a_large_or_unreadable_value_leaves_the_page_usable(operator, settings):
     assert page_of(operator, secret).context["steps"][0].value not in {"", "<case 7>"}
 
 
+@pytest.mark.slow
 @with_commands
 @pytest.mark.parametrize("kind", ["sleep", "receive", "job", "batch"])
 def test_the_page_the_list_and_the_commands_name_the_same_wait(operator, kind):

@@ -99,6 +99,7 @@ def lines_of(client, path):
     return [str(response.status_code), *text.splitlines()]
 
 
+@pytest.mark.slow
 def test_no_page_shows_that_there_are_jobs_of_others(client):
     # Without one, the page of a job says so.
     worker(queues=["default", "email"])

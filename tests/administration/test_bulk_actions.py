@@ -105,6 +105,7 @@ class _Broken:
         return self._rows.filter(**conditions)
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
     for _ in range(8):
@@ -122,6 +123,7 @@ def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
     assert ActiveJob.objects.count() == 3
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
     for _ in range(8):

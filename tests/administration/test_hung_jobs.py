@@ -101,6 +101,7 @@ def test_permissions_and_tenants_apply(connection, settings):
     assert operations.force_stop(own, user=admin)
 
 
+@pytest.mark.slow
 def test_a_job_that_another_session_has_locked_names_that_session(connection, other):
     job = factories.running_job()
 

@@ -153,6 +153,7 @@ def test_tags_and_the_order_of_keys_survive(declare):
     assert run_jobs()[0].result == ["zebra", "a"]
 
 
+@pytest.mark.slow
 def test_groups_batches_and_dependencies_still_hold():
     head, tail = (echo.using(group="g").enqueue(n) for n in (1, 2))
     child = echo.using(after=tail, priority=9).enqueue(3)

@@ -39,6 +39,7 @@ def describe(action, *ids, visible=ActiveJob.objects):
     return dependents.describe_dependents(action, ChosenJobs(ids), visible.all())
 
 
+@pytest.mark.slow
 def test_confirmations_and_commands_name_the_dependents(hung, admin_client):
     paths = [f"{hung.id}/force-stop/", f"{hung.id}/cancel/", "cancel/?status=running"]
     pages = [admin_client.get(JOBS + path).text for path in paths]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from django_pgjobs.alerts.coverage import ongoing_keys, problems_to_alert
 from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.conf import get_settings
@@ -13,6 +15,7 @@ from django_pgjobs.observability.status.problems import COUNT_AT_MOST, Kind
 from tests import factories
 
 
+@pytest.mark.slow
 def test_problems_beyond_the_cap_are_counted_and_alerted(connection):
     due = factories.server_now() - timedelta(minutes=6)
     for number in range(13):

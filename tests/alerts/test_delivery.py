@@ -75,6 +75,7 @@ def run_until(watcher, condition):
     wait_until(lambda: watcher.step() or condition(), "the alerts are delivered")
 
 
+@pytest.mark.slow
 def test_a_failed_delivery_is_retried_without_repeating_the_others(
     watch, web, received, mailoutbox, connection
 ):
@@ -128,6 +129,7 @@ def test_the_worker_role_may_check_for_problems(db):
         cursor.execute("RESET ROLE")
 
 
+@pytest.mark.slow
 def test_only_the_last_holder_reports_an_outage(watch, received, connect):
     holder, standby, locker = watch(), watch(), connect()
     holder.step()

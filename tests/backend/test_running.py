@@ -80,6 +80,7 @@ def test_a_coroutine_knows_its_result():
     assert result.return_value == [result.id, 1]
 
 
+@pytest.mark.slow
 def test_a_failed_task_is_retried(told, worker):
     result = run(tasks.describe, succeeds_at=3)
 
@@ -119,6 +120,7 @@ def test_it_may_cancel_itself(told):
     assert told[-1] == ("finished", "FAILED", 1, Cancel)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [tasks.hang, tasks.hang_async])
 def test_a_task_has_a_timeout(told, task):
     # The traceback only names the task if it has started by then.
@@ -130,6 +132,7 @@ def test_a_task_has_a_timeout(told, task):
     assert told[-1] == ("finished", "FAILED", 1, JobTimeout)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [tasks.swallow, tasks.swallow_async])
 def test_a_task_that_swallows_its_timeout_fails(told, task):
     with options(max_attempts=1, timeout=timedelta(seconds=1)):
@@ -151,6 +154,7 @@ def test_an_unstorable_return_value_fails_without_a_retry(told, name, error):
     assert told[-1] == ("finished", "FAILED", 1, error)
 
 
+@pytest.mark.slow
 def test_a_failed_atomic_task_is_rolled_back():
     with options(atomic=True, max_attempts=1):
         assert run(tasks.add_group, "one").status == TaskResultStatus.SUCCESSFUL

@@ -83,6 +83,7 @@ def test_a_form_is_saved(visitor, pages):
     assert TenantConfig.objects.get(pk=1).max_concurrent_jobs == 3
 
 
+@pytest.mark.slow
 def test_a_job_is_cloned_with_other_arguments(visitor):
     job = factories.completed_job(payload={"number": 1})
     page = visitor.open(f"{ADMIN}completedjob/{job.pk}/change/")
@@ -95,6 +96,7 @@ def test_a_job_is_cloned_with_other_arguments(visitor):
     assert ActiveJob.objects.get().payload == {"number": 2}
 
 
+@pytest.mark.essential
 def test_a_queue_is_resumed_by_keyboard(visitor, pages):
     page = visitor.open(pages["overview"])
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob
@@ -10,6 +11,7 @@ from tests import factories
 JOBS = "/admin/django_pgjobs/activejob/"
 
 
+@pytest.mark.slow
 def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
     job = factories.dead_job(job_name="tests.noop", payload={"order_id": 88412})
     factories.dead_job(payload={"order_id": 1})
@@ -26,6 +28,7 @@ def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
     assert ActiveJob.objects.get().pk == job.pk
 
 
+@pytest.mark.slow
 def test_the_page_of_a_job_follows_it_while_it_is_open(visitor):
     job = factories.pending_job()
     page = visitor.open(f"{JOBS}{job.pk}/change/")
@@ -41,6 +44,7 @@ def test_the_page_of_a_job_follows_it_while_it_is_open(visitor):
     expect(page.locator("#state")).to_contain_text("Completed")
 
 
+@pytest.mark.slow
 def test_one_checkbox_selects_all_jobs_on_a_page(visitor):
     factories.pending_jobs(3)
     page = visitor.open(f"{JOBS}?status=pending")

@@ -35,6 +35,7 @@ OTHERS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("names", [SOME, pytest.param(OTHERS, marks=pytest.mark.thorough)])
 def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, names, monkeypatch):
@@ -54,6 +55,7 @@ def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, name
     assert faults == []
 
 
+@pytest.mark.slow
 def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch):
     monkeypatch.setattr("django_pgjobs.admin.common.timeouts.LONGEST", "0")
     page = visitor.open("/admin/")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from datetime import timedelta
 
+import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.administration import operations
@@ -18,6 +19,7 @@ def refresh(page):
     page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
+@pytest.mark.slow
 def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     an_hour_ago = factories.server_now() - timedelta(hours=1)
     factories.pending_job(queue_name="mail", scheduled_at=an_hour_ago)
@@ -35,6 +37,7 @@ def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     expect(queues).to_contain_text("paused")
 
 
+@pytest.mark.slow
 def test_the_time_turns_red_when_the_server_does_not_respond(visitor):
     page = visitor.open(OVERVIEW)
     alarm = re.compile("pg-alarm")

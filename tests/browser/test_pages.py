@@ -30,6 +30,7 @@ if IS_COMPLETE:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("width", "dark", "names"), VIEWS)
 def test_every_page_is_accessible(visitor, pages, *, width, dark, names, subtests, monkeypatch):
@@ -50,6 +51,7 @@ def test_every_page_is_accessible(visitor, pages, *, width, dark, names, subtest
             check_accessibility(page)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_draining", [False, True])
 def test_a_pod_fits_a_german_phone(visitor, settings, is_draining):
     settings.LANGUAGE_CODE = "de"
@@ -62,6 +64,7 @@ def test_a_pod_fits_a_german_phone(visitor, settings, is_draining):
     assert not has_overflow(page)
 
 
+@pytest.mark.slow
 def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
     page = visitor.open(pages["confirm redrive"])
 

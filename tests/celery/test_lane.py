@@ -163,6 +163,7 @@ def test_a_job_that_needs_a_row_stays_in_postgresql(lane, declare):
     assert (results(), lane.waiting()) == (["here"] * 12, 0)
 
 
+@pytest.mark.slow
 @with_redis
 @pytest.mark.usefixtures("shards")
 def test_a_job_leaves_with_the_commit_of_its_shard_and_comes_back_to_it(lane):

@@ -312,6 +312,7 @@ def test_a_test_case_rolls_its_results_back(db, app, backend):
     assert not CeleryResult.objects.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("shards")
 def test_results_are_on_the_first_shard_and_the_body_on_its_own(app, backend):
     backend.set_chord_size("header", 1)

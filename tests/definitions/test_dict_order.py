@@ -27,6 +27,7 @@ def payload_of(arguments):
     return encode_payload(arguments, max_bytes=2**20)
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 @settings(max_examples=60, deadline=None)
 @given(st.dictionaries(KEYS, VALUES, max_size=3), st.booleans())

@@ -52,6 +52,7 @@ def test_a_value_comes_back_from_its_text(value):
     assert read_argument(taking(type(value)), "value", text_of(value)) == value
 
 
+@pytest.mark.slow
 def test_random_values_come_back_from_their_text():
     rng = random.Random(31)
     for _ in range(100):

@@ -54,6 +54,7 @@ def redeem(declare):
     return redeem
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", [["code"], ["shop", "code"], ["code", "shop", "absent"]])
 def test_the_function_builds_the_keys_of_python(redeem, names):
     declared = redeem(*names)

@@ -71,6 +71,7 @@ def test_the_saga_never_books_the_flight_once_it_has_begun_to_compensate(load):
     assert status_of(trip) == "dead"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("refusals", "fallback"), [(4, []), (5, ["mail check"])])
 def test_a_salary_is_paid_in_one_way_on_payday(load, refusals, fallback):
     responses["transfer"] = [ApiError()] * refusals

@@ -71,6 +71,7 @@ def test_a_short_backlog_is_moved(connection, keep):
     assert kept(connection) == 0
 
 
+@pytest.mark.slow
 def test_another_epoch_is_kept_after_four_times_as_many_claims(connection, keep):
     keep_backlog(keep, connection)
     factories.pending_jobs(2 * LONG)
@@ -113,6 +114,7 @@ def test_floors_are_rewritten_after_claims(connection, keep):
     assert factories.query_value("SELECT count(DISTINCT generation) FROM claim_floors") == 1
 
 
+@pytest.mark.slow
 def test_a_fully_claimed_epoch_is_no_longer_kept(connection, keep):
     keep_backlog(keep, connection)
     claim(connection, LONG - 1)

@@ -117,6 +117,7 @@ def test_a_raised_limit_reaches_all_its_keys(connection, watch, monkeypatch):
     assert len(pending()) == 5
 
 
+@pytest.mark.slow
 def test_one_check_cancels_a_long_chain(connection, worker):
     chain = [noop.enqueue()]
     other = noop.using(delay=timedelta(days=1)).enqueue()

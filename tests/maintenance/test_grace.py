@@ -72,6 +72,7 @@ def test_a_job_whose_row_was_locked_gets_its_grace_too(connection, session):
     assert reap(reaper, session) == reap(make_reaper(), session) == []
 
 
+@pytest.mark.slow
 def test_a_single_run_recovers_only_the_jobs_whose_lease_is_not_renewed(connection, session):
     lost, alive = (factories.running_job(lease_expired_by=EXPIRED) for _ in range(2))
 

@@ -82,6 +82,7 @@ def test_once_continues_after_a_service_fails(tables):
     assert (failed, other.runs) == ({"broken": error}, 1)
 
 
+@pytest.mark.slow
 def test_the_default_services_run_once_on_an_empty_database(tables, connection):
     Maintainer.from_settings(PgJobsSettings(), Registry()).run_once()
 
@@ -103,6 +104,7 @@ def test_a_service_that_fails_is_run_again_and_stops_no_other(start, caplog):
     assert (record.args, record.exc_info[0]) == (("failing",), RuntimeError)
 
 
+@pytest.mark.slow
 def test_an_outage_ends_the_pass_and_not_the_loop(start, caplog):
     service = Recording(reports=[psycopg.OperationalError("server closed the connection")])
 
@@ -112,6 +114,7 @@ def test_an_outage_ends_the_pass_and_not_the_loop(start, caplog):
     assert "server closed the connection" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "setback",
     [psycopg.errors.AdminShutdown(), psycopg.errors.LockNotAvailable(), Report(is_blocked=True)],
@@ -124,6 +127,7 @@ def test_a_setback_does_not_postpone_a_service_for_its_interval(start, setback):
     wait_for_runs(service, 2)
 
 
+@pytest.mark.slow
 def test_an_outage_that_hits_one_service_does_not_starve_the_next(start):
     other = Recording(name="other")
 
@@ -158,6 +162,7 @@ def test_a_leader_whose_term_has_expired_is_replaced(start, connection):
     assert leader != "dead"
 
 
+@pytest.mark.slow
 def test_every_service_reports_what_it_did_with_a_signal(tables, connection):
     heard = []
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, date, datetime, timedelta
 
+import pytest
+
 from django_pgjobs.maintenance import partitions as module
 from django_pgjobs.maintenance.partitions import Partitioner, missing_days, past_retention
 from django_pgjobs.models import CompletedJob
@@ -103,6 +105,7 @@ def test_daily_partitions_are_created_even_if_the_default_cannot_be_attached(
         connection.execute("DROP TABLE jobs_completed_default")
 
 
+@pytest.mark.slow
 def test_old_partitions_are_dropped_with_their_rows(connection):
     old = factories.server_now() - timedelta(days=40)
     create_partition(connection, table="jobs_completed", day=old.date(), lock_timeout=DAY)
@@ -116,6 +119,7 @@ def test_old_partitions_are_dropped_with_their_rows(connection):
     assert CompletedJob.objects.filter(pk=kept.id).exists()
 
 
+@pytest.mark.slow
 def test_jobs_finished_while_maintenance_was_down_are_dropped_after_retention_too(connection):
     now = factories.server_now()
     gone = factories.completed_job(completed_at=now - timedelta(days=40))
@@ -130,6 +134,7 @@ def test_jobs_finished_while_maintenance_was_down_are_dropped_after_retention_to
     assert CompletedJob.objects.filter(pk=kept.id).exists()
 
 
+@pytest.mark.slow
 def test_a_reader_postpones_the_drop(connect, connection):
     old = factories.server_now() - timedelta(days=40)
     create_partition(connection, table="jobs_completed", day=old.date(), lock_timeout=DAY)

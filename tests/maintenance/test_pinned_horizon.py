@@ -89,6 +89,7 @@ def put_through(connection, keeper: EpochKeeper | None) -> int:
     return pages_of_a_claim()
 
 
+@pytest.mark.slow
 def test_with_epochs_a_claim_costs_no_more_than_at_first(connection, forgotten):
     fill(connection, 0, BATCH)
     first = pages_of_a_claim()
@@ -98,6 +99,7 @@ def test_with_epochs_a_claim_costs_no_more_than_at_first(connection, forgotten):
     assert last < 3 * first
 
 
+@pytest.mark.slow
 def test_without_epochs_claims_get_slower(connection, forgotten):
     fill(connection, 0, BATCH)
     first = pages_of_a_claim()
@@ -126,6 +128,7 @@ def work_off(connection, keeper: EpochKeeper | None, *, tenants: int) -> tuple[i
     return first, max(pages_of_a_claim(name) for name in statements)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tenants", [1, 20])
 def test_with_floors_a_long_backlog_costs_a_claim_nothing(connection, forgotten, tenants):
     first, last = work_off(connection, keeper(), tenants=tenants)
@@ -134,6 +137,7 @@ def test_with_floors_a_long_backlog_costs_a_claim_nothing(connection, forgotten,
     assert last < 3 * first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tenants", [1, 20])
 def test_without_floors_claims_get_slower(connection, forgotten, tenants):
     first, last = work_off(connection, None, tenants=tenants)
@@ -167,6 +171,7 @@ def stage_all(connection, keeper: EpochKeeper | None) -> tuple[int, int]:
     return first, pages("claim/stage_jobs", staging)
 
 
+@pytest.mark.slow
 def test_with_a_floor_staging_costs_no_more_than_at_first(connection, forgotten):
     first, last = stage_all(connection, keeper())
 

@@ -57,6 +57,7 @@ def test_a_database_error_has_no_traceback(monkeypatch, setting, command, advice
     assert refused.value.returncode == status
 
 
+@pytest.mark.slow
 def test_a_command_exits_quietly_on_a_broken_pipe():
     reader, writer = os.pipe()
     os.close(reader)

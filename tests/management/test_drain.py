@@ -45,6 +45,7 @@ def test_json_lists_the_drained_workers(capsys):
     assert json.loads(capsys.readouterr().out) == {"claiming": ["media-1:7:a"], "ended": []}
 
 
+@pytest.mark.slow
 def test_wait_returns_when_the_worker_has_noticed_and_is_idle(capsys):
     worker = factories.JobWorkerFactory(worker_id="media-1:7:a", hostname="media-1")
 

@@ -80,6 +80,7 @@ def test_text_shows_the_readable_status_and_json_the_stored_one(stored, shown):
             assert counted == {"matching": 1}
 
 
+@pytest.mark.slow
 def test_explain_prints_colors_unescaped():
     assert run("pgjobs_explain", "--force-color").startswith("\x1b[")
 

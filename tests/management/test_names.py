@@ -18,6 +18,7 @@ def listed(*options):
     return sorted(job["id"] for job in answer("pgjobs_list", *options))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "key"),
     [

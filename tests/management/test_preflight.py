@@ -55,6 +55,7 @@ def test_an_unreachable_server_is_reported_in_one_line(unreachable, command):
     assert "\n" not in str(refused.value)
 
 
+@pytest.mark.slow
 def test_maintenance_reports_failures_in_one_line(connection):
     connection.execute("ALTER TABLE cron_runs RENAME TO elsewhere")
     try:

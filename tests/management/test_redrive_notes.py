@@ -19,6 +19,7 @@ done, note, pay = test_superseded.done, test_superseded.note, test_superseded.pa
 pytestmark = pytest.mark.django_db(transaction=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_batch", [False, True])
 def test_previews_warn_of_work_and_count_dependents(declare, note, admin_client, in_batch):
     @declare(max_attempts=1)
@@ -57,6 +58,7 @@ def test_a_dry_run_takes_ids(pay, done):
     assert done == [3000]
 
 
+@pytest.mark.slow
 def test_a_job_that_is_cancelled_again_is_named(pay, note, done):
     parent = pay.enqueue(7, 3000)
     child = note.using(after=parent).enqueue("slip")

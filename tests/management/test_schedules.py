@@ -193,6 +193,7 @@ def test_declared_schedules_are_compared_and_synchronized(tell, monkeypatch):
     assert tell("--diff") == ["-"]
 
 
+@pytest.mark.slow
 def test_maintenance_warns_about_unsynchronized_schedules(tell, monkeypatch, caplog):
     from tests.administration.test_declared_schedules import code
 

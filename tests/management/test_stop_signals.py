@@ -5,6 +5,8 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 HANGING = """
 from datetime import timedelta
 from threading import Event
@@ -14,12 +16,14 @@ run_in_thread(Event().wait, is_stopping=lambda: True, stop_timeout=timedelta(sec
 """
 
 
+@pytest.mark.slow
 def test_the_process_exits_if_the_work_does_not_stop():
     process = subprocess.run([sys.executable, "-c", HANGING], timeout=60, check=False)
 
     assert process.returncode == 3
 
 
+@pytest.mark.slow
 def test_the_stop_timeout_applies_only_after_a_stop_request():
     working = HANGING.replace("Event().wait", "lambda: Event().wait(1)").replace("True", "False")
 

@@ -83,6 +83,7 @@ def terminal(processes):
         os.close(one.descriptor)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     [
@@ -101,6 +102,7 @@ def test_a_destructive_command_asks_first(terminal, command):
     assert not ActiveJob.objects.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "streams"),
     [
@@ -123,6 +125,7 @@ def test_pausing_an_unknown_queue_asks_before_any_is_paused(terminal):
     assert not QueueConfig.objects.exists()
 
 
+@pytest.mark.slow
 def test_ctrl_c_ends_a_progress_bar_and_says_what_was_done(terminal):
     for _ in range(4):
         factories.dead_job()
@@ -158,6 +161,7 @@ def test_ctrl_c_lets_a_batch_finish_unless_it_is_pressed_twice():
     assert finished == [1]
 
 
+@pytest.mark.slow
 def test_health_is_text_on_a_terminal_and_json_elsewhere(terminal, capsys):
     factories.pending_job(queue_name="mail")
 
@@ -199,6 +203,7 @@ def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
     assert "wait_for_gate" in text.partition("stack:")[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [pytest.param(b"\n", marks=thorough), b"\x04"])
 def test_erasure_prompts_for_texts_and_can_still_ask(terminal, end):
     factories.pending_job(payload={"to": "jane@example.com"})

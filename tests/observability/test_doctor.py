@@ -145,6 +145,7 @@ def impatient(monkeypatch):
     monkeypatch.setattr(table_checks, "MOST_DEAD_ROWS", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.__name__)
 def test_each_finding_is_fixed_by_its_first_step(connection, connect, impatient, cause):
     check = CAUSES[cause]
@@ -179,6 +180,7 @@ def test_a_session_that_blocks_another_is_found(connection, connect, background,
     careless.close()
 
 
+@pytest.mark.slow
 def test_locks_in_a_copy_of_the_database_are_not_reported(connection, conninfo, background):
     """A database that was created from a template has the same table ids."""
     name = connection.info.dbname
@@ -194,6 +196,7 @@ def test_locks_in_a_copy_of_the_database_are_not_reported(connection, conninfo, 
                 assert inspect_server(here)["blockers"] == []
 
 
+@pytest.mark.slow
 def test_missing_partitions_are_created_by_maintenance(connection, without_defaults):
     found = findings()
     (partitions,) = found["partitions"]
@@ -206,6 +209,7 @@ def test_missing_partitions_are_created_by_maintenance(connection, without_defau
     assert findings().keys().isdisjoint({"partitions", "defaults"})
 
 
+@pytest.mark.slow
 def test_large_arguments(connection):
     factories.pending_jobs(20, payload={"text": secrets.token_hex(3_000)})
 
@@ -214,6 +218,7 @@ def test_large_arguments(connection):
     assert "KB" in finding["text"]
 
 
+@pytest.mark.slow
 def test_a_pooler_that_drops_notifications(pooled_alias, settings, monkeypatch):
     monkeypatch.setattr(live_checks, "LONGEST_WAIT", timedelta(seconds=0.5))
     settings.PGJOBS = {"LISTEN_DATABASE": pooled_alias}
@@ -235,6 +240,7 @@ def test_a_server_without_autovacuum(connection):
     assert "autovacuum = on" in findings()["autovacuum"][0]["steps"][0]["sql"]
 
 
+@pytest.mark.slow
 def test_checks_can_be_skipped_and_the_output_is_text(connection):
     Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
     out = io.StringIO()

@@ -189,6 +189,7 @@ def test_each_queue_has_its_own_target(running):
     assert "30 s" in problem.text
 
 
+@pytest.mark.slow
 def test_the_oldest_job_is_found_wherever_it_is(running):
     """Behind 1,000 jobs of its tenant, with the lowest priority, among 50 tenants."""
     running.execute(

@@ -33,6 +33,7 @@ def test_every_statement_is_planned_well(connection):
     assert [verdict for verdict in verdicts if verdict.problems] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("analyze", [True, False], ids=["analyzed", "never analyzed"])
 @pytest.mark.parametrize(
     ("index", "name"),
@@ -55,6 +56,7 @@ def test_a_dropped_index_is_noticed(connection, analyze, index, name):
     assert "whole table jobs_active" in " ".join(problems)
 
 
+@pytest.mark.slow
 def test_the_command_lists_every_statement(tables, capsys):
     call_command("pgjobs_explain")
 
@@ -64,6 +66,7 @@ def test_the_command_lists_every_statement(tables, capsys):
     assert [one["name"] for one in json.loads(capsys.readouterr().out)] == routine_statements()
 
 
+@pytest.mark.slow
 def test_the_command_fails_when_a_plan_is_bad(connection, capsys):
     fill(connection, 20_000)
     connection.execute("ALTER INDEX jobs_active_claim RENAME TO kept")

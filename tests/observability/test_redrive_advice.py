@@ -38,6 +38,7 @@ def health(worker) -> str:
     return text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_batch", [False, True])
 def test_the_advice_for_a_dependent_names_the_job_that_failed(worker, is_batch):
     first = enqueue_batch([noop.prepare()]) if is_batch else noop.enqueue()
@@ -72,6 +73,7 @@ def test_an_unfinished_duplicate_is_named(worker):
     assert "pgjobs_redrive" not in why(job)
 
 
+@pytest.mark.slow
 def test_no_redrive_is_advised_while_a_completed_duplicate_holds_the_key(worker, declare):
     @declare(unique_by=[], unique_for=HOUR)
     def monthly() -> None: ...

@@ -111,6 +111,7 @@ class Site:
         return sum(one * two < 0 for one, two in pairwise(steps))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("per_second", [0.5, 5, 30])
 def test_an_even_load_gets_the_workers_that_it_needs_and_keeps_them(per_second):
     site = Site(seconds=4)
@@ -138,6 +139,7 @@ def test_a_burst_is_cleared_within_the_target_and_workers_scale_down(jobs):
     assert site.turns <= 2
 
 
+@pytest.mark.slow
 def test_a_daily_cycle_scales_up_and_down_once():
     site = Site(seconds=3)
     for per_second in [1, 2, 5, 10, 20, 30, 30, 20, 10, 5, 2, 1]:
@@ -147,6 +149,7 @@ def test_a_daily_cycle_scales_up_and_down_once():
     assert site.longest_wait < TARGET.total_seconds()
 
 
+@pytest.mark.slow
 def test_jobs_that_take_three_times_as_long_as_usual_do_not_starve():
     site = Site(seconds=6, usual=2)
 
@@ -155,6 +158,7 @@ def test_jobs_that_take_three_times_as_long_as_usual_do_not_starve():
     assert site.longest_wait < TARGET.total_seconds()
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 def test_workers_are_scaled_for_the_queues_that_they_serve():
     """All of these have waited for longer than planned, so a tenth of the target is left."""

@@ -103,6 +103,7 @@ def test_the_planner_prunes_old_partitions():
     assert not re.search(r"Subplans Removed.: [1-9]", plan)
 
 
+@pytest.mark.slow
 def test_nothing_calls_the_functions_that_are_falsely_immutable():
     """They stay in the schema, and in the grants, only for older releases."""
     package = Path(django_pgjobs.__file__).parent

@@ -85,6 +85,7 @@ class TestExpiredJobs:
 
 
 class TestCancelledDependents:
+    @pytest.mark.slow
     def test_name_the_job_whose_redrive_brings_them_back(self, site):
         enqueue_batch([noop.prepare()], on_success=noop.prepare())
         member, callback = (ActiveJob.objects.get(status=one) for one in ("pending", "blocked"))

@@ -105,6 +105,7 @@ def wait_for_delivery(send, address):
     wait_until(lambda: send(event_to(address)) == [None], "an event is accepted")
 
 
+@pytest.mark.slow
 @only("redis", "nats", "rabbitmq")
 def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     send, address = connect(TIMEOUT=1), new_address()

@@ -263,6 +263,7 @@ def test_a_body_that_never_ends_is_not_waited_for(send, receiver):
     assert receiver.has_lost_client.wait(PATIENCE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.thorough)])
 def test_headers_that_never_end_time_out(configure, start_receiver, request, scheme):
     receiver = start_receiver(request.getfixturevalue("tls") if scheme == "https" else None)
@@ -274,6 +275,7 @@ def test_headers_that_never_end_time_out(configure, start_receiver, request, sch
     assert receiver.has_lost_client.wait(PATIENCE)
 
 
+@pytest.mark.slow
 def test_tls_connections_are_reused(configure, start_receiver, tls):
     receiver = start_receiver(tls)
     configure()

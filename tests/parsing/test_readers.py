@@ -138,6 +138,7 @@ def test_durations_come_back_from_each_format(rng):
             assert parse_duration(write(value)) == value
 
 
+@pytest.mark.slow
 def test_times_come_back_unless_the_clocks_repeat_them(rng):
     change = datetime(2027, 10, 31, 1, tzinfo=UTC)
     for _ in range(300):

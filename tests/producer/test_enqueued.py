@@ -183,6 +183,7 @@ def test_a_handle_can_be_copied_and_pickled():
     assert {job} == set(copies)
 
 
+@pytest.mark.slow
 def test_a_recently_finished_job_is_read_from_one_partition(db):
     Night(days=30).make_partitions(connection.connection)
     job = factories.completed_job()

@@ -235,6 +235,7 @@ def test_a_holder_that_finishes_between_two_lookups_frees_its_key(connection, ta
     assert enqueued.created
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
 def test_enqueue_gives_up_if_the_key_holder_is_never_found(observer, many):
     keyed.enqueue()

@@ -245,6 +245,7 @@ def test_an_argument_that_looks_like_a_reference_is_not_treated_as_one(take, mor
     assert job.result == forged
 
 
+@pytest.mark.slow
 def test_files_are_encrypted_and_get_a_new_key(settings, files):
     job = pay.enqueue(7, iban=LARGE)
     (old,) = files()
@@ -313,6 +314,7 @@ def damaged(request, settings, take, files):
     return job, file, content
 
 
+@pytest.mark.slow
 def test_a_key_rotation_names_a_lost_file_and_finishes(settings, damaged):
     job, file, content = damaged
     change(settings, ENCRYPTION_KEYS=[new := new_key(), KEY])
@@ -335,6 +337,7 @@ def test_a_key_rotation_names_a_lost_file_and_finishes(settings, damaged):
     ]
 
 
+@pytest.mark.slow
 def test_an_erasure_names_a_lost_file_until_its_job_is_purged(damaged):
     job, file, _ = damaged
     command = ["pgjobs_erase", "--text", "bob@example.com", "--no-input"]
@@ -363,6 +366,7 @@ def test_an_operation_fails_if_it_cannot_read_the_files(storage, act):
         act()
 
 
+@pytest.mark.slow
 def test_the_admin_names_a_file_without_reading_it_and_a_clone_gets_a_copy(
     admin_client, take, storage, files
 ):

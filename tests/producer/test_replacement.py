@@ -66,6 +66,7 @@ def at_once(count, function):
 
 
 class TestDebounce:
+    @pytest.mark.slow
     def test_the_last_enqueue_sets_the_arguments_and_the_time(self, db, index):
         first = index.enqueue(7, version=1)
         other = index.enqueue(8)
@@ -80,6 +81,7 @@ class TestDebounce:
         advance("1m")
         assert [run.job.pk for run in run_jobs()] == [first.id]
 
+    @pytest.mark.slow
     def test_it_cannot_be_pushed_back_forever(self, db, index):
         first = index.enqueue(7)
         for _ in range(20):
@@ -221,6 +223,7 @@ class TestReplace:
         assert first.created
         assert remind.enqueue(7, text="b").id == first.id
 
+    @pytest.mark.slow
     def test_a_second_job_is_created_if_the_first_has_started(self, db, remind):
         first = remind.enqueue(7, text="a")
         claim_jobs(connections["default"])
@@ -233,6 +236,7 @@ class TestReplace:
         assert first.id != jobs[0].id
         assert [one["text"] for one in enqueued(remind)] == ["a", "d"]
 
+    @pytest.mark.slow
     def test_the_first_job_still_counts_as_started_after_the_second_has_gone(self, db, remind):
         first = remind.enqueue(7, text="a")
         claim_jobs(connections["default"])

@@ -96,6 +96,7 @@ class TestReplace:
 
         assert (done, CompletedJob.objects.get(pk=old.id).status) == ([3100], "cancelled")
 
+    @pytest.mark.slow
     def test_an_attempt_that_ends_before_the_commit_is_the_last(self, connection, pay, done):
         pay.enqueue(7, 3000)
         running = start(connection)
@@ -121,6 +122,7 @@ class TestReplace:
 
         assert enqueued(pay) == [{"employee": 7, "amount": 3100}]
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("max_attempts", [1, 3])
     def test_a_redrive_is_refused(self, connection, pay, max_attempts):
         old = pay.using(max_attempts=max_attempts).enqueue(7, -1)
@@ -199,6 +201,7 @@ class TestDependents:
 
         assert done == ["hook", 3100, ("slip", [3100])]
 
+    @pytest.mark.slow
     def test_a_locked_batch_delays_only_the_cancellation(self, connection, pay, note, done):
         enqueue_batch([pay.prepare(7, -1)], on_success=note.prepare("slip"))
         run_jobs(raise_errors=False)
@@ -242,6 +245,7 @@ class TestHolders:
         in_sql = "SELECT pgjobs_enqueue(%s, idempotency_key => 'employee=7')"
         assert connection.execute(in_sql, [pay.name]).fetchone() == (new.id,)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("replaces", "paid"), [(False, 3100), (True, 3200)])
     def test_a_request_after_that_adds_no_payment(
         self, connection, pay, running, done, background, *, replaces, paid
@@ -277,6 +281,7 @@ class TestDebounce:
 
         return index.using(delay=timedelta(0))
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("max_attempts", [1, 3])
     def test_no_retry_or_redrive_follows_a_newer_run(self, connection, index, done, max_attempts):
         old = index.using(max_attempts=max_attempts).enqueue(1)
@@ -309,6 +314,7 @@ class TestDebounce:
 
         assert done == [2]
 
+    @pytest.mark.slow
     def test_the_newer_job_is_retried_if_its_worker_dies_at_once(self, connection, index, done):
         worker = Turns(connection, registry)
         index.enqueue(0)

@@ -35,6 +35,7 @@ class TestCancellation:
         note.using(after_failed=job).enqueue("check")
         return start(connection)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("end", [Outcome.COMPLETED, Outcome.FAILED, Outcome.CANCELLED, None])
     def test_of_a_running_job(self, connection, pay, done, old, end):
         pay.using(replace=True).enqueue(7, 3100)
@@ -57,6 +58,7 @@ class TestCancellation:
 
         assert ActiveJob.objects.get(pk=old.id).status == "running"
 
+    @pytest.mark.slow
     def test_a_job_that_will_run_again_can_be_replaced(self, pay, done, old):
         assert operations.force_stop(old.id, run_again=True)
         pay.using(replace=True).enqueue(7, 3100)
@@ -64,6 +66,7 @@ class TestCancellation:
         drain()
         assert done == PAID_ONCE
 
+    @pytest.mark.slow
     def test_by_a_force_stop(self, connection, pay, done, old):
         new = pay.using(replace=True).enqueue(7, 3100)
 
@@ -74,6 +77,7 @@ class TestCancellation:
         drain()
         assert done == PAID_ONCE
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("action", [operations.cancel, operations.purge])
     @pytest.mark.parametrize("is_blocked", [True, False])
     def test_after_its_attempt(self, connection, pay, done, old, *, action, is_blocked):

@@ -6,6 +6,8 @@ import threading
 from datetime import timedelta
 from random import Random
 
+import pytest
+
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
 from django_pgjobs.store.claim import stage_jobs
@@ -89,6 +91,7 @@ def keep_backlog(connection) -> None:
     prune_floors(connection)
 
 
+@pytest.mark.slow
 def test_cancel_redrive_complete_fail_reap_and_expire_never_deadlock(connect):
     setup = connect()
     fill(setup, 1, 100)

@@ -104,6 +104,7 @@ class TestFinisher:
         yield finisher
         finisher.stop(timeout=60)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("outcome", [Outcome.COMPLETED, Outcome.FAILED])
     def test_the_other_outcomes_are_written(self, finisher, load, connection, lock, outcome):
         attempts = claimed(connection, 5)
@@ -125,6 +126,7 @@ class TestFinisher:
         assert load.in_flight == 0
         assert check_invariants(connection) == []
 
+    @pytest.mark.slow
     def test_later_outcomes_are_written_meanwhile(self, finisher, connection, lock):
         first, later = claimed(connection, 2)
         finisher.in_flight.add([first, later])
@@ -138,6 +140,7 @@ class TestFinisher:
         assert not CompletedJob.objects.filter(pk=first.job.id).exists()
         lock.end()
 
+    @pytest.mark.slow
     def test_a_cancellation_counts_that_commits_after_the_end(self, finisher, connect):
         (attempt,) = claimed(connect(), 1)
         finisher.in_flight.add([attempt])
@@ -304,6 +307,7 @@ class TestRedrive:
 
         assert (done.redriven, done.skipped) == ([free.id], [locked.id])
 
+    @pytest.mark.slow
     def test_a_key_that_is_just_being_enqueued_holds_up_its_job_only(self, connect):
         jobs = [factories.dead_job(idempotency_key=key) for key in ("taken", "free")]
         holder = connect(autocommit=False)
@@ -364,6 +368,7 @@ class TestBreakers:
 
 
 class TestMaintenance:
+    @pytest.mark.slow
     def test_every_service_runs_whatever_is_locked(self, session, connection, lock):
         """One turn of it, with a row of each kind locked, the leader's among them."""
         for name in ("locked", "free"):

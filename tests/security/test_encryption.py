@@ -163,6 +163,7 @@ def test_an_argument_that_is_copied_into_another_job_is_rejected():
     assert re.search(r"'iban'.*tests\.pay", str(runs[echo.name].error))
 
 
+@pytest.mark.slow
 def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     pay.enqueue(7, iban=CANARY)
     run_jobs()

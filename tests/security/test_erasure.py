@@ -85,6 +85,7 @@ NAMES = re.findall(
 )
 
 
+@pytest.mark.slow
 def test_after_an_erasure_no_dump_has_a_trace_of_the_person(tables, conninfo, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
     echo.enqueue(CANARY)
@@ -110,6 +111,7 @@ def test_after_an_erasure_no_dump_has_a_trace_of_the_person(tables, conninfo, se
     assert AuditEntry.objects.filter(act="erase jobs", reason="Request 12", jobs=8).exists()
 
 
+@pytest.mark.slow
 def test_data_outside_of_jobs_is_erased_too(tables, conninfo, declare):
     person = 'Jane "J" Doe'
 
@@ -156,6 +158,7 @@ def test_every_text_column_is_erased_or_has_no_personal_data(connection):
     ) == ERASED | TRANSIENT
 
 
+@pytest.mark.slow
 def test_a_person_is_found_by_a_tag_or_an_argument(tables, capsys):
     echo.using(tags=["customer:42"]).enqueue("order 17")
     collect.enqueue(customer_id=42)
@@ -182,6 +185,7 @@ def test_a_running_job_is_asked_to_stop_and_erased_the_next_time(tables):
     assert ActiveJob.objects.get().cancel_requested
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hook", ["waits", "runs", "finishes"])
 def test_no_data_stays_in_the_hook_that_the_cancellation_enqueues(
     connection, conninfo, declare, tables, hook
@@ -285,6 +289,7 @@ def test_text_that_occurs_in_a_ciphertext_by_chance_does_not_match(tables, setti
     assert erase(None, Person(text=token[40:50])).jobs == 0
 
 
+@pytest.mark.slow
 def test_a_text_is_found_in_any_case_and_in_what_jobs_leave_behind(tables, conninfo, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
     parent = echo.enqueue(CANARY.title())
@@ -300,6 +305,7 @@ def test_a_text_is_found_in_any_case_and_in_what_jobs_leave_behind(tables, conni
     assert CANARY not in dump(conninfo).lower()
 
 
+@pytest.mark.slow
 def test_a_tag_also_finds_the_jobs_that_got_the_arguments_of_failed_ones(
     tables, conninfo, declare
 ):

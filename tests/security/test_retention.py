@@ -20,6 +20,7 @@ from tests.app.jobs import echo, noop
 DAY = timedelta(days=1)
 
 
+@pytest.mark.slow
 def test_maintenance_deletes_expired_jobs_with_their_attempts(tables):
     old = {"completed_at": factories.server_now() - 2 * DAY}
     factories.dead_job(queue_name="applicants", **old)

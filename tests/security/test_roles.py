@@ -33,6 +33,7 @@ CANARY = "DE89370400440532013000"
 PASSWORD = "for-tests-only"
 
 
+@pytest.mark.slow
 def test_the_grants_are_what_the_statements_need(connection):
     if connection.info.server_version < 180000:
         pytest.skip("The planner of PostgreSQL 18 says what they need.")
@@ -276,6 +277,7 @@ def create_role(cursor, role):
     return name
 
 
+@pytest.mark.slow
 def test_every_page_of_the_admin_opens_under_its_role(cursor, admin_client):
     name = create_role(cursor, "admin")
     cursor.execute(
@@ -288,6 +290,7 @@ def test_every_page_of_the_admin_opens_under_its_role(cursor, admin_client):
         assert admin_client.get(address).status_code < 500
 
 
+@pytest.mark.slow
 def test_the_admin_role_can_perform_every_operator_action(cursor):
     name = create_role(cursor, "admin")
 

@@ -47,6 +47,7 @@ def transactions(sent):
     ]
 
 
+@pytest.mark.essential
 def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
     # The SDK sends the producer's command line and variables.
     processes.environment["IBAN"] = IBAN

@@ -15,6 +15,7 @@ from .jobs import where
 pytestmark = pytest.mark.usefixtures("shards")
 
 
+@pytest.mark.slow
 def test_a_name_that_only_one_shard_knows_is_found(capsys):
     with on_shard("eu"):
         job = factories.pending_job(job_name="old.remind", queue_name="payroll")

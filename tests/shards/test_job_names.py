@@ -21,6 +21,7 @@ from .jobs import where
 pytestmark = pytest.mark.usefixtures("shards")
 
 
+@pytest.mark.slow
 def test_a_pause_holds_on_all_shards():
     for tenant in (AT_HOME, ABROAD):
         where.using(tenant=tenant).enqueue()
@@ -49,6 +50,7 @@ def test_a_job_is_not_moved_to_a_queue_of_another_shard():
     assert (done.moved, done.refused) == ([abroad], [(home, OTHER_SHARD)])
 
 
+@pytest.mark.slow
 def test_the_command_enqueues_and_logs_on_the_shard_of_the_job():
     call_command("pgjobs_enqueue", where.name, tenant=ABROAD, stdout=StringIO())
 

@@ -58,6 +58,7 @@ def switch(settings):
     return switch
 
 
+@pytest.mark.slow
 def test_a_moved_job_is_unchanged(switch):
     its.using(delay=timedelta(hours=1), priority=4, idempotency_key='"(,)\\', tags=["ü"]).enqueue()
     before = ActiveJob.objects.using("eu").values().get()
@@ -141,6 +142,7 @@ def test_every_column_is_moved():
     assert [name for name in columns if f"(job).{name}" not in statement("move/put_jobs")] == []
 
 
+@pytest.mark.slow
 def test_a_moved_batch_continues_with_its_earlier_results(switch):
     members = [its.prepare(), its.using(delay=timedelta(hours=1)).prepare()]
     batch = enqueue_batch(members, on_success=gather.using(tenant=ABROAD).prepare())
@@ -515,6 +517,7 @@ def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
         test(*map(request.getfixturevalue, signature(test).parameters))
 
 
+@pytest.mark.slow
 def test_a_hold_times_out_if_the_tenant_settings_are_locked(switch, addresses):
     TenantConfig.objects.using("eu").create(tenant_id=ABROAD)
 

@@ -60,6 +60,7 @@ def paused():
     return ask_each(lambda: QueueConfig.objects.filter(paused=True).count())
 
 
+@pytest.mark.slow
 def test_an_action_by_ids_is_performed_and_logged_on_the_shard_of_each_job(ids):
     done = cancel(None, [*ids, 5])
 
@@ -122,6 +123,7 @@ def test_a_command_runs_on_the_other_shards_and_fails_if_one_is_down():
     assert paused() == {"home": 0, "eu": 1}
 
 
+@pytest.mark.slow
 def test_maintenance_processes_the_bulk_actions_of_each_shard(ids):
     answer_of("pgjobs_cancel", "--all", "--background")
 
@@ -216,6 +218,7 @@ class TestAdmin:
         assert 'aria-current="true">Shard eu<' in admin_client.get(ADMIN).text
         assert f"/{ids[1]}/" in admin_client.get(f"{ADMIN}activejob/", follow=True).text
 
+    @pytest.mark.slow
     def test_every_tab_opens_on_a_shard(self, admin_client):
         for tab in admin_client.get(ADMIN).context["tabs"][1:]:
             page = admin_client.get(tab.url, {"shard": "eu"})

@@ -33,6 +33,7 @@ def by_directory(tenant):
     return {20: "eu", 21: "mars"}.get(tenant)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "alias", "number"),
     [
@@ -143,6 +144,7 @@ def test_a_batch_cannot_span_shards():
         enqueue_batch([abroad.prepare()], on_success=gather.prepare())
 
 
+@pytest.mark.slow
 def test_handlers_find_their_parents_and_cursors():
     batch = enqueue_batch([abroad.prepare()], always=gather.using(tenant=ABROAD).prepare())
     assert run_jobs()[-1].result == ["eu"]
@@ -210,6 +212,7 @@ def test_a_job_on_a_shard_that_is_down_is_not_reported_as_missing():
         get_job(here.id + 100)
 
 
+@pytest.mark.slow
 def test_migrate_turns_a_database_with_jobs_into_a_shard(settings, conninfo):
     with database(conninfo, "old", empty=True) as address, alias_for("old", address):
         settings.PGJOBS = {"DATABASE": "old"}

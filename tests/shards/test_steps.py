@@ -40,6 +40,7 @@ def move_home(settings):
     return TenantMove(None, ABROAD, source="eu", target="home", patience=timedelta(0))
 
 
+@pytest.mark.slow
 def test_a_suspended_job_moves_with_its_steps_and_messages(flow, settings):
     job = flow.enqueue()
     run_jobs()
@@ -73,6 +74,7 @@ def test_a_move_does_not_leave_an_uncommitted_message_behind(flow, settings, is_
     assert JobMessage.objects.using("home").count() == 1
 
 
+@pytest.mark.slow
 def test_a_job_waits_for_a_job_on_another_shard(declare):
     child = where.using(tenant=ABROAD, delay=30).enqueue()
 
@@ -89,6 +91,7 @@ def test_a_job_waits_for_a_job_on_another_shard(declare):
     assert job.result == "eu"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["job", "batch"])
 @pytest.mark.parametrize(("timeout", "arrives"), [(None, True), (3600, True), (90, False)])
 def test_an_outage_of_the_other_shard_is_part_of_the_wait(declare, kind, timeout, arrives):

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from django_pgjobs import sql
 
 PROGRAM = """
@@ -18,6 +20,7 @@ print(len([sql.statement(name) for name in {names}]))
 """
 
 
+@pytest.mark.slow
 def test_who_has_read_all_needs_no_file_any_more():
     folder = Path(sql.__file__).parent
     names = [f"{file.parent.name}/{file.stem}" for file in folder.glob("*/*.sql")]

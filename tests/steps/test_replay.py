@@ -116,6 +116,7 @@ def test_a_saga_stays_compensated_until_it_is_redriven_from_the_step(declare, ca
     assert (finish(job), calls) == ([], ["book", "book", "undo", "book"])
 
 
+@pytest.mark.slow
 def test_a_loop_can_try_a_name_again(declare, calls):
     @declare
     def handler(context: JobContext) -> int | None:
@@ -131,6 +132,7 @@ def test_a_loop_can_try_a_name_again(declare, calls):
     assert (job.result, len(calls)) == (3, 4)
 
 
+@pytest.mark.slow
 def test_a_step_has_its_own_attempts_and_backoff(declare, calls):
     @declare
     def handler(context: JobContext) -> None:
@@ -455,6 +457,7 @@ def test_a_cancelled_task_finishes_its_step_and_starts_no_other(declare, calls):
     assert (job.result, calls, list(job.steps())) == (True, ["a"], ["a"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sibling", ["retries", "sleeps", "fails later"])
 def test_nothing_changes_after_a_concurrent_failure_is_caught(declare, calls, sibling):
     @declare

@@ -135,6 +135,7 @@ def test_erasure_removes_the_results_that_waiting_jobs_have_copied(declare):
     assert job.status == "dead"
 
 
+@pytest.mark.slow
 def test_steps_are_deleted_with_the_history_of_their_job(connection, flow):
     handler = flow()
     old, purged, kept = (handler.enqueue() for _ in range(3))

@@ -241,12 +241,14 @@ class TestEveryClaim:
 class TestClaimJobs:
     """Fairness, and the walk over the tenants."""
 
+    @pytest.mark.slow
     def test_tenants_share_evenly_however_much_they_have_waiting(self):
         factories.pending_jobs(40, tenant_id=1)
         factories.pending_jobs(5, tenant_id=2)
 
         assert tenants(claim_jobs(django_connection, limit=10)) == {1: 5, 2: 5}
 
+    @pytest.mark.slow
     def test_tenants_share_by_their_weights(self):
         factories.TenantConfigFactory(tenant_id=1, quota_weight=30)
         factories.pending_jobs(20, tenant_id=1)
@@ -305,6 +307,7 @@ class TestClaimJobs:
         assert (first.last_tenant, first.is_truncated) == (20, True)
         assert set(tenants(second)) == {1, 2}
 
+    @pytest.mark.slow
     def test_an_unused_share_is_carried_over_to_the_next_claim(self):
         factories.TenantConfigFactory(tenant_id=1, quota_weight=50)
         for tenant_id in range(1, 21):
@@ -562,6 +565,7 @@ def test_a_small_claim_walks_more_tenants_than_it_needs_and_a_large_one_fewer():
     assert walked == {1: 16, 16: 16, 50: 50, 80: 50, 100: 50, 500: 250}
 
 
+@pytest.mark.slow
 def test_a_large_claim_takes_two_jobs_of_each_tenant_it_visits(connection):
     for tenant in range(100):
         factories.pending_jobs(3, tenant_id=tenant)

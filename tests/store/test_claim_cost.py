@@ -56,6 +56,7 @@ def test_a_claim_costs_no_more_with_more_tenants(connection, is_kept):
     assert many < 4 * few
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["claim/claim_jobs", "claim/claim_jobs_of_tenant"])
 def test_jobs_of_next_month_cost_a_claim_nothing_however_urgent(connection, name):
     fill(connection, 100)

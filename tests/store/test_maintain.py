@@ -140,6 +140,7 @@ class TestReapLeases:
         assert CompletedJob.objects.get(pk=innocent.id).status == JobStatus.COMPLETED
         assert check_invariants(raw) == []
 
+    @pytest.mark.slow
     def test_further_losses_back_off(self):
         now = factories.server_now()
         delays = []

@@ -44,6 +44,7 @@ def statuses(jobs):
     return [get_job(job.id).status for job in jobs]
 
 
+@pytest.mark.slow
 def test_a_dead_host_blocks_only_its_own_jobs(post, down):
     dead = [post.enqueue(host="down.example") for _ in range(4)]
     others = [post.enqueue(host=host) for host in ("a.example", "b.example") * 2]
@@ -131,6 +132,7 @@ def test_a_breaker_key_must_be_an_argument_of_the_job(declare):
         declare(breaker=Breaker("webhooks", by="hots"))(post)
 
 
+@pytest.mark.slow
 def test_the_probe_of_a_group_is_its_next_job(post, down):
     ordered = post.using(group="events", max_attempts=5)
     jobs = [ordered.enqueue(host="down.example")]

@@ -113,6 +113,7 @@ class TestBlock:
         assert (len(outer), len(inner)) == (0, 1)
 
 
+@pytest.mark.slow
 @pytest.mark.django_db
 @eager_jobs()
 def test_a_bulk_insert_runs_in_a_decorated_function():

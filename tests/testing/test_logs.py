@@ -86,6 +86,7 @@ def test_nothing_is_written_where_logs_are_not_kept(declare):
     assert JobAttempt.objects.get().log is None
 
 
+@pytest.mark.slow
 def test_a_long_log_keeps_its_end(declare):
     failing(declare).enqueue(lines=10 * MAX_ENTRIES)
 

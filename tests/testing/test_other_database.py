@@ -22,6 +22,7 @@ def group_job(declare):
     return make_group
 
 
+@pytest.mark.slow
 def test_jobs_run_in_a_transaction_of_their_database(jobs_alias, group_job):
     with transaction.atomic(using=jobs_alias):
         group_job.enqueue("one")

@@ -524,6 +524,7 @@ def test_a_breaker_blocks_jobs_until_it_is_closed(declare):
     assert len(run_jobs()) == 1
 
 
+@pytest.mark.slow
 def test_a_breaker_opens_and_closes_by_the_outcomes_of_its_jobs(declare):
     answers = iter([False, False, True, True, True, True])
 
@@ -542,6 +543,7 @@ def test_a_breaker_opens_and_closes_by_the_outcomes_of_its_jobs(declare):
     assert outcomes(run_jobs()) == [("completed", "completed")] * 4
 
 
+@pytest.mark.slow
 def test_no_job_dies_of_an_outage_behind_a_breaker(declare):
     is_up = False
 

@@ -42,6 +42,7 @@ def test_a_job_is_enqueued_for_each_scheduled_time(report):
     assert len(run_jobs()) == 3
 
 
+@pytest.mark.slow
 def test_a_schedule_continues_from_the_previous_advance(report):
     seen = []
     for _ in range(3):
@@ -67,6 +68,7 @@ def test_schedules_are_found_by_name_and_fire_in_order(report):
     )
 
 
+@pytest.mark.slow
 def test_ticks_during_an_unfinished_job_follow_the_overlap_policy(report):
     put_schedule(None, echo, name="hourly", cron="0 * * * *", overlap="skip")
 

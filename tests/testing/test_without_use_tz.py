@@ -24,6 +24,7 @@ def _naive(settings):
     settings.USE_TZ, settings.TIME_ZONE = False, "America/New_York"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
     [datetime(2027, 6, 1, 3, 10, tzinfo=UTC), datetime(2027, 11, 7, 3, 10, tzinfo=UTC)],

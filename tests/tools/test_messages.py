@@ -22,6 +22,7 @@ def test_there_is_a_german_translation():
     assert "de" in [path.parts[-3] for path in CATALOGS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", CATALOGS, ids=lambda path: path.parts[-3])
 def test_every_text_is_translated(path):
     catalog = read_catalog(path)
@@ -31,12 +32,14 @@ def test_every_text_is_translated(path):
     assert untranslated_in(catalog) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", CATALOGS, ids=lambda path: path.parts[-3])
 def test_django_reads_the_present_translations(path):
     """``make messages`` compiles them."""
     assert path.with_suffix(".mo").read_bytes() == compiled(read_catalog(path))
 
 
+@pytest.mark.slow
 def test_no_translatable_text_is_inside_an_f_string():
     """Babel does not find it there on each version of Python."""
     parts = (

@@ -57,6 +57,7 @@ def query(server, statement, database="postgres"):
         return cursor.fetchone() if cursor.description else None
 
 
+@pytest.mark.slow
 def test_a_started_server_responds_at_its_url(server):
     assert query(server, "SELECT current_user, current_database()") == ("postgres", "postgres")
 
@@ -68,6 +69,7 @@ def test_the_url_names_any_database(server):
     assert query(server, "SELECT current_database()", database="shop") == ("shop",)
 
 
+@pytest.mark.slow
 def test_the_server_listens_on_loopback_only_and_on_no_socket_file(server):
     listens, sockets = query(
         server,
@@ -77,6 +79,7 @@ def test_the_server_listens_on_loopback_only_and_on_no_socket_file(server):
     assert (listens, sockets) == ("127.0.0.1", "")
 
 
+@pytest.mark.slow
 def test_other_users_of_the_machine_can_neither_connect_nor_read(server):
     address = server.url().replace(f":{urlsplit(server.url()).password}@", "@")
 
@@ -226,6 +229,7 @@ def test_the_context_manager_stops_the_server(make_server):
     assert server.pid is None
 
 
+@pytest.mark.slow
 def test_an_ephemeral_server_leaves_nothing(version):
     with PostgresServer.ephemeral(version=version, settings=SETTINGS) as server:
         base_dir = server.base_dir
@@ -235,6 +239,7 @@ def test_an_ephemeral_server_leaves_nothing(version):
     assert not base_dir.exists()
 
 
+@pytest.mark.slow
 def test_an_ephemeral_server_stops_when_its_parent_is_killed(version):
     program = (
         "import os, sys; from tools.postgres import PostgresServer\n"
@@ -257,6 +262,7 @@ def test_an_ephemeral_server_stops_when_its_parent_is_killed(version):
                 connection.execute("SELECT pg_sleep(60)")
 
 
+@pytest.mark.slow
 @as_root
 def test_root_can_use_a_directory_that_nobody_can_enter(make_server, tmp_path):
     closed = tmp_path / "closed"

@@ -98,6 +98,7 @@ def reap(connection, done: threading.Event) -> None:
         reap_leases(connection, limit=100, **BACKOFF)
 
 
+@pytest.mark.slow
 def test_caps_hold_at_every_instant(connect, connection, cap_log, background):
     for tenant in range(TENANTS):
         configure(connection, tenant, cap=2)

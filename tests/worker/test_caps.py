@@ -95,6 +95,7 @@ def test_after_a_claim_that_met_a_cap_nothing_more_is_expected(connection):
     assert claims.order.is_empty
 
 
+@pytest.mark.slow
 def test_hitting_a_cap_leaves_no_trace_on_the_jobs(connection):
     configure(connection, 1, cap=0)
     fill(connection, 1, 3)
@@ -147,6 +148,7 @@ def test_a_cap_taken_away_takes_effect_at_the_next_claim(connection):
     assert len(claims.claim(connection, 10)) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 6))]
 )
@@ -209,6 +211,7 @@ def _long_memory(monkeypatch):
 
 @pytest.mark.usefixtures("_long_memory")
 class TestQueuesThatShareACap:
+    @pytest.mark.slow
     @pytest.mark.parametrize("shares", [{"a": 8, "b": 8, "c": 8}, {"a": 8, "b": 16}])
     def test_they_are_served_by_their_weights(self, connection, shares):
         assert served_under_a_cap(connection, claimer(**shares)) == shares

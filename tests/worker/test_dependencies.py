@@ -161,6 +161,7 @@ class TestAfter:
 
         assert ActiveJob.objects.get(pk=child.id).status == "scheduled"
 
+    @pytest.mark.slow
     def test_more_dependents_than_one_batch_are_all_unblocked(self, worker):
         first = noop.enqueue()
         enqueue_many(noop.using(after=first).prepare() for _ in range(2_100))

@@ -158,6 +158,7 @@ def crowd_of(count):
     return handler
 
 
+@pytest.mark.slow
 def test_hundreds_run_at_the_same_time(make_loop):
     loop = make_loop(size=500)
 
@@ -166,6 +167,7 @@ def test_hundreds_run_at_the_same_time(make_loop):
     assert outcomes == [Success(number, number + 100, None) for number in range(1, 501)]
 
 
+@pytest.mark.slow
 def test_concurrency_is_limited_to_the_number_of_slots(make_loop):
     loop = make_loop(size=7)
     now, most = 0, 0
@@ -275,6 +277,7 @@ def test_a_handler_that_keeps_its_partial_work_succeeds(loop):
     assert loop.run(handler, timeout=timedelta(milliseconds=20))[0].result == '"as far as I came"'
 
 
+@pytest.mark.slow
 def test_a_handler_that_keeps_running_after_its_timeout_is_overdue(make_loop):
     loop = make_loop(size=1, grace=0.01)
     gate = asyncio.Event()
@@ -365,6 +368,7 @@ def test_an_attempt_interrupted_before_it_starts_has_an_outcome(make_loop):
     assert loop.outcomes(1)[0].outcome == Outcome.CANCELLED
 
 
+@pytest.mark.slow
 def test_a_task_cancelled_before_it_starts_is_requeued(make_loop):
     loop = make_loop(size=1)
     loop.run(crowd_of(1))
@@ -479,6 +483,7 @@ def test_a_subtask_cannot_end_the_loop(loop, caplog):
     assert len(loop.run(crowd_of(1))) == 1
 
 
+@pytest.mark.slow
 def test_a_handler_that_blocks_the_loop_is_named(loop, caplog):
     gate = threading.Event()
 
@@ -496,6 +501,7 @@ def test_a_handler_that_blocks_the_loop_is_named(loop, caplog):
     assert len(loop.run(crowd_of(1))) == 1
 
 
+@pytest.mark.slow
 def test_a_timeout_is_noticed_while_the_loop_is_blocked(make_loop):
     loop = make_loop(grace=0.01)
     gate = threading.Event()
@@ -510,6 +516,7 @@ def test_a_timeout_is_noticed_while_the_loop_is_blocked(make_loop):
     gate.set()
 
 
+@pytest.mark.slow
 def test_a_loop_that_is_blocked_for_too_long_is_reported_as_stuck(make_loop):
     loop = make_loop(patience=0.01)
     gate = threading.Event()
@@ -623,6 +630,7 @@ class TestDatabase:
         assert [outcome.result for outcome in loop.run(handler, 20)] == ["1"] * 20
         assert Group.objects.count() == 20
 
+    @pytest.mark.slow
     def test_all_of_them_share_a_few_connections(self, make_loop):
         loop = make_loop(threads=3)
         crowd = Crowd(60)

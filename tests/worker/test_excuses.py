@@ -73,6 +73,7 @@ def time_out():
     query("SET statement_timeout = 1; SELECT pg_sleep(10)")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", [lose_connection, write_to_standby, wrap_the_error])
 def test_a_job_is_excused_five_times(run, handler):
     assert run(handler) == ["released"] * 5 + ["failed"] * 2

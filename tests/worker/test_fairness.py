@@ -24,6 +24,7 @@ def jain(values) -> float:
     return sum(values) ** 2 / (len(values) * sum(value**2 for value in values))
 
 
+@pytest.mark.slow
 def test_a_thousand_tenants_with_unequal_backlogs_get_equal_shares(connection):
     random = Random(7)
     for tenant in range(1000):
@@ -40,6 +41,7 @@ def test_a_thousand_tenants_with_unequal_backlogs_get_equal_shares(connection):
     assert jain(served.values()) >= 0.99
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.thorough), 7, 100])
 def test_shares_follow_the_weights(connection, limit):
     weights = {1: 1, 2: 5, 3: 20}
@@ -68,6 +70,7 @@ def test_each_step_of_priority_boost_doubles_the_share(connection):
     assert served == {1: 10, 2: 20, 3: 40}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("limit", "half", "jobs"),
     [
@@ -93,6 +96,7 @@ def test_shares_follow_the_weights_of_tenants_that_no_claim_sees_together(
     assert served[True] / served.total() == pytest.approx(0.8, rel=0.05)
 
 
+@pytest.mark.slow
 def test_slots_follow_the_weights_when_jobs_take_long(connection):
     """Shares are of what runs: a tenant of slow jobs does not fill all slots."""
     configure(connection, 1, weight=10)
@@ -128,6 +132,7 @@ def test_a_tenant_of_ten_thousand_jobs_does_not_delay_a_tenant_of_ten(connection
     assert served[1] < 1000
 
 
+@pytest.mark.slow
 def test_when_one_tenant_has_nothing_the_other_gets_everything(connection):
     configure(connection, 1, weight=1)
     configure(connection, 2, weight=1000)
@@ -158,6 +163,7 @@ def test_every_tenant_gets_its_turn_when_there_are_more_than_one_claim_walks(con
     assert len(seen) == 300
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others", [2, 40])
 @pytest.mark.parametrize("obstacle", ["an expired job", "a locked row"])
 def test_a_heavy_tenant_with_no_claimable_job_delays_no_other(connect, obstacle, others):
@@ -208,6 +214,7 @@ def test_a_heavy_tenant_at_its_cap_does_not_make_claims_small(connection):
     assert taken == [8] * 30
 
 
+@pytest.mark.slow
 def test_shares_are_right_at_the_ends_of_the_number_range(connection):
     heavy = {1 - 2**63, 2**63 - 1}
     for tenant in heavy:
@@ -225,6 +232,7 @@ def test_shares_are_right_at_the_ends_of_the_number_range(connection):
     assert served[True] / served.total() == pytest.approx(0.5, rel=0.05)
 
 
+@pytest.mark.slow
 def test_a_new_tenant_is_noticed_while_another_is_served_alone(connection):
     fill(connection, 1, 1000)
     claims = claimer()
@@ -292,6 +300,7 @@ def test_a_paused_queue_is_skipped_and_comes_back(connection):
     assert queues == {"a": 100, "b": 80}
 
 
+@pytest.mark.slow
 def test_two_workers_share_a_queue_by_their_free_slots(connect, background):
     """Each claim is full even during the other's claim, and they never pick the same jobs."""
     setup = connect()

@@ -503,6 +503,7 @@ def test_odd_arguments_delay_no_other_job(connection, payload):
     assert len(worker.begin()) == 1
 
 
+@pytest.mark.slow
 def test_many_blocked_jobs_do_not_delay_one_that_can_start(connection):
     worker = Turns(connection, registry_of(at_a_time=0))
     factories.pending_jobs(100)

@@ -97,6 +97,7 @@ def has_orphan(connection):
     ).rowcount
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "events"),
     [
@@ -124,6 +125,7 @@ def test_an_orphan_behind_a_pooler_is_found_without_comments(running, connection
     wait_until(lambda: not has_orphan(connection), "the end of the orphaned session")
 
 
+@pytest.mark.slow
 def test_a_commit_without_a_response_ends(running):
     def write():
         with transaction.atomic():
@@ -133,6 +135,7 @@ def test_a_commit_without_a_response_ends(running):
         write()
 
 
+@pytest.mark.slow
 def test_an_enqueue_without_a_response_ends(running):
     running.silence()
 
@@ -140,6 +143,7 @@ def test_an_enqueue_without_a_response_ends(running):
         noop.enqueue()
 
 
+@pytest.mark.slow
 def test_a_slow_query_is_not_interrupted(running):
     result = running.context.step("slow", lambda: query("SELECT 7, pg_sleep(2.3)"), atomic=True)
 
@@ -160,6 +164,7 @@ def test_the_server_ends_the_transaction_of_a_worker_that_freezes_before_its_com
     assert [*timeouts, query("SHOW idle_in_transaction_session_timeout")] == ["1min", "0"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["forget", "reset"])
 def test_a_finished_step_is_recorded_on_a_new_connection(running, event):
     running.context.step("pay", lambda: running.work(event))

@@ -93,6 +93,7 @@ def test_later_jobs_get_a_new_thread(loop, calls, end, caplog):
     wait_until(lambda: not thread.is_alive(), "the abandoned thread exits")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["timeout", "cancellation"])
 def test_a_handler_can_clean_up_while_its_call_hangs(loop, calls, reason):
     async def handler():
@@ -114,6 +115,7 @@ def test_a_handler_can_clean_up_while_its_call_hangs(loop, calls, reason):
     assert ending.outcome == Outcome.FAILED
 
 
+@pytest.mark.slow
 def test_calls_that_were_already_waiting_move_to_the_new_thread(loop, calls):
     attempt, _ = calls.submit(loop)
     has_started = threading.Event()
@@ -185,6 +187,7 @@ def test_an_abandoned_thread_closes_its_connection(loop, calls):
     assert opened[0].closed
 
 
+@pytest.mark.slow
 def test_too_many_abandoned_threads_stop_the_worker(loop, calls):
     for _ in range(MAX_ABANDONED + 1):
         assert loop.stuck.empty()

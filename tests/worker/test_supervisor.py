@@ -49,6 +49,7 @@ def supervise(background):
             popen.wait()
 
 
+@pytest.mark.slow
 def test_a_worker_that_cannot_be_watched_is_killed_and_restarted():
     run_without_threads("supervisor")
 

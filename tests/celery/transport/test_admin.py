@@ -77,6 +77,7 @@ def test_the_list_respects_a_senders_argsrepr(mail, admin):
     assert admin.get(url("activejob")).context["rows"][0][3] == "(<card>,)"
 
 
+@pytest.mark.slow
 def test_arguments_and_ids_need_the_payload_permission(mail, viewer):  # noqa: F811
     sent = mail.delay("jane@example.com")
 
@@ -96,6 +97,7 @@ def test_nothing_is_unpickled(mail, admin, monkeypatch):
     assert dict(page_of(admin, job).context["arguments"]) == shown
 
 
+@pytest.mark.slow
 def test_tasks_are_found_by_id_and_by_argument(mail, admin):
     when = datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC)
     values = {"order": ORDER, "day": date(2030, 5, 6), "at": when, "price": Decimal("1.50")}
@@ -111,6 +113,7 @@ def test_tasks_are_found_by_id_and_by_argument(mail, admin):
         assert search(admin, text) == []
 
 
+@pytest.mark.slow
 def test_each_retry_has_its_error_and_a_dead_task_can_be_redriven(mail, admin):
     mail.delay()
     for _ in range(3):
@@ -126,6 +129,7 @@ def test_each_retry_has_its_error_and_a_dead_task_can_be_redriven(mail, admin):
     assert [one.job.id for one in run_jobs(raise_errors=False)] == [job.pk]
 
 
+@pytest.mark.slow
 def test_a_task_cannot_be_cloned_or_enqueued_by_hand(mail, admin):
     mail.delay()
     job = ActiveJob.objects.get()

@@ -37,6 +37,7 @@ def received(subscription, count):
     return list(subscription.inbox)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("listen", [True, False])
 def test_each_subscriber_gets_the_later_messages_that_match(subscribe, settings, listen):
     settings.PGJOBS = {"LISTEN": listen}

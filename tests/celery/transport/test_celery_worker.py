@@ -62,6 +62,7 @@ def hang(events):
     return result, pid
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     "pool",
     ["prefork", *(pytest.param(one, marks=thorough) for one in ("threads", "solo", "gevent"))],
@@ -77,13 +78,13 @@ def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     assert "in fail" in JobAttempt.objects.get(job_id=failed.id).traceback
     assert ended(tasks.ignored.delay()).status == "completed"
     assert ended(tasks.rejected.delay(requeue=False)).status == "dead"
-    assert CompletedJob.objects.get(job_name="shop.count_down").claims >= 3
     listed = JobWorker.objects.filter(worker_id__endswith=":celery", queues__contains="feeds")
     assert wait_until(listed.first, "it is listed").concurrency == (1 if pool == "solo" else 2)
     processes.wait_until_empty()
     worker.send(signal.SIGTERM)
     assert worker.wait() == 0
     assert len(events("errback")) == 1
+    assert CompletedJob.objects.get(job_name="shop.count_down").claims >= 3
     assert not listed.exists()
 
 

@@ -155,6 +155,7 @@ class TestRunning:
 
 
 class TestRetries:
+    @pytest.mark.slow
     def test_retries_continue_the_job_show_their_errors_and_spend_no_attempt(self):
         result = tasks.flaky.delay(11)
 
