@@ -234,6 +234,13 @@ def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:
     return fetch_values(connection, "claim/list_queues", {"limit": limit})
 
 
+def poll_queues(
+    connection: Executor, *, limit: int
+) -> tuple[list[str], list[str], timedelta | None]:
+    """Return what there is to claim and to stage. See sql/claim/poll_queues.sql."""
+    return run(connection, "claim/poll_queues", {"limit": limit})[0]
+
+
 def list_queues_below_caps(connection: Executor, tenant_ids: Collection[int]) -> list[str]:
     """Return the queues in which an idle worker could start a job of these capped tenants.
 

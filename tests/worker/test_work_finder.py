@@ -1,19 +1,25 @@
-"""Staging tells an idle claimer how long it may sleep."""
+"""An idle claimer learns whether there is work, in which queues, and how long it may sleep."""
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from types import SimpleNamespace
 
 import pytest
 
+from django_pgjobs.worker.claim import queue_order
 from django_pgjobs.worker.claim.chores import WorkFinder
-from tests.worker.claims import fill
+from django_pgjobs.worker.claim.queue_order import FORGET_AFTER, KEPT_QUEUES, QueueOrder
+from tests import factories
+from tests.worker.claims import claimer, fill
 
 
 @pytest.fixture
 def finder(connection):
-    context = SimpleNamespace(session=SimpleNamespace(connection=connection))
+    context = SimpleNamespace(
+        session=SimpleNamespace(connection=connection), order=QueueOrder({"default": 1})
+    )
     return WorkFinder(context=context, discovers_queues=False)
 
 
@@ -32,3 +38,54 @@ def test_without_a_waiting_job_nothing_limits_the_sleep(finder):
     assert not finder.stage(None)
 
     assert finder.due_in() == inf
+
+
+def test_a_poll_finds_only_jobs_that_the_worker_could_claim(finder):
+    factories.pending_job(queue_name="other")
+    assert not finder.poll()
+    factories.pending_job()
+    assert finder.poll()
+    factories.PausedQueueFactory()
+    assert not finder.poll()
+
+
+def test_a_poll_finds_due_jobs_and_sets_the_timer_for_later_ones(finder):
+    factories.scheduled_job()
+    assert not finder.poll()
+    assert 3_500 < finder.due_in() <= 3_600
+    factories.failed_job(due_in=timedelta(0))
+    assert finder.poll()
+
+
+def test_other_queues_do_not_hide_a_job_from_a_poll(finder):
+    for name in [*range(25), "default"]:
+        factories.pending_job(queue_name=name)
+
+    assert finder.poll()
+
+
+def test_unused_queues_are_forgotten_and_discovered_again(connection, finder, monkeypatch):
+    now = 0.0
+    monkeypatch.setattr(queue_order, "monotonic", lambda: now)
+    walker, names = claimer(), [f"q{number:02}" for number in range(KEPT_QUEUES + 10)]
+    order = finder.context.order = walker.order
+    running = SimpleNamespace(job=SimpleNamespace(queue_name="q00"))
+    finder.context.in_flight = SimpleNamespace(all=lambda: [running])
+    finder.discovers_queues = True
+    order.add(names)
+    for name in names:
+        factories.pending_job(queue_name=name)
+        assert walker.claim(connection, 1)
+    finder.poll()
+    assert order.names == ["default", *names]
+
+    now += FORGET_AFTER
+    order.charge("q01", 1)
+    finder.poll()
+    assert order.names == ["default", "q00", "q01", *names[11:]]
+
+    for name in ("q05", "new"):
+        job = factories.pending_job(queue_name=name)
+        assert finder.poll()
+        assert [one.id for one in walker.claim(connection, 1)] == [job.id]
+    assert walker.walks.keys() <= order.served

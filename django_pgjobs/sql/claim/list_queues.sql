@@ -5,16 +5,5 @@
 -- Returns `queue_name` of each. A queue in a kept epoch stays listed until its floors are next written,
 -- even if its last job has just been claimed.
 -- Index   jobs_active_claim
-WITH RECURSIVE live AS (
-    @live_queues()
-),
-kept AS (
-    @kept_queues(true)
-)
 SELECT DISTINCT queue_name
-FROM (
-    SELECT queue_name
-    FROM (TABLE live UNION ALL TABLE kept) AS found
-    WHERE queue_name <> ''
-    LIMIT %(limit)s::integer
-) AS limited
+FROM (@pending_queues(%(limit)s::integer)) AS limited

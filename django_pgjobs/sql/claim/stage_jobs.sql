@@ -16,12 +16,7 @@ WITH due AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.status IN ('scheduled', 'failed', 'retryable')
         AND jobs_active.scheduled_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
-        AND jobs_active.scheduled_at >= ANY (
-            ARRAY(
-                SELECT timestamptz '1970-01-01 00:00:00+00' + jobs_waiting_floor.last_value * interval '1 microsecond'
-                FROM jobs_waiting_floor
-            )
-        )
+        AND jobs_active.scheduled_at >= ANY (ARRAY(@waiting_floor()))
     ORDER BY jobs_active.scheduled_at
     LIMIT %(limit)s::integer
     FOR NO KEY UPDATE SKIP LOCKED

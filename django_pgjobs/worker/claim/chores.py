@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from math import inf
 from time import monotonic
 from typing import Final
 
-from ...store.claim import find_work_left, list_queues, stage_jobs
+from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
 from ..finish.tally import Tally
 from .admission import Admission
 from .context import ClaimContext
@@ -25,6 +25,9 @@ DISCOVER_EVERY: Final = 5.0
 STAGE_EVERY: Final = 0.1
 
 _MAX_STAGED: Final = 1_000
+
+#: The most queues that a poll reads. Other workers may serve thousands.
+_MAX_POLLED: Final = 20
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,11 +75,23 @@ class WorkFinder:
     def stage(self, now: datetime | None) -> bool:
         """Make the jobs pending that are due by ``now``. Return whether there were any."""
         result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
-        clock = monotonic()
-        self._stage_at = clock + STAGE_EVERY
-        next_due = result.next_due
-        self._next_job_at = inf if next_due is None else clock + next_due.total_seconds()
+        self._stage_at = monotonic() + STAGE_EVERY
+        self._note_next_job(result.next_due)
         return result.staged > 0
+
+    def poll(self) -> bool:
+        """Return whether there may be jobs to claim or to stage, which takes one statement."""
+        connection, order = self.context.session.connection, self.context.order
+        queues, unpaused, next_due = poll_queues(connection, limit=_MAX_POLLED)
+        if len(queues) >= _MAX_POLLED:
+            return True
+        self._note_next_job(next_due)
+        if self.discovers_queues:
+            self._discover(queues)
+        return self.due_in() == 0 or not order.served.isdisjoint(unpaused)
+
+    def _note_next_job(self, due_in: timedelta | None) -> None:
+        self._next_job_at = inf if due_in is None else monotonic() + due_in.total_seconds()
 
     def stage_if_due(self, now: datetime | None) -> None:
         """Call ``stage``, at most once in ``STAGE_EVERY`` seconds."""
@@ -91,11 +106,15 @@ class WorkFinder:
         """Start serving undeclared queues that have jobs. Return whether any are new."""
         if not (self.discovers_queues and (force or monotonic() >= self.discover_at)):
             return False
+        return self._discover(list_queues(self.context.session.connection))
+
+    def _discover(self, queues: list[str]) -> bool:
         order = self.context.order
-        known = len(order.names)
-        order.add(list_queues(self.context.session.connection))
+        has_new = not order.served.issuperset(queues)
+        order.add(queues)
+        order.forget_unused(lambda: {one.job.queue_name for one in self.context.in_flight.all()})
         self.discover_at = monotonic() + DISCOVER_EVERY
-        return len(order.names) > known
+        return has_new
 
     def has_work_left(self) -> bool:
         """Return whether a job could run now even though no claim has found it."""

@@ -44,6 +44,7 @@ class Claimer(ServiceThread):
         self._chores = chores
         self._on_empty = on_empty
         self._shard = context.settings.database
+        self._has_slept_through = False
         self.finder = finder
         self.now: datetime | None = None
 
@@ -58,6 +59,8 @@ class Claimer(ServiceThread):
             self._context.in_flight.wake_claimer()
             return
         if queue not in self._context.order:
+            if not self.finder.discovers_queues:
+                return
             self.finder.discover_at = 0.0
         self._sleeper.notified.add(queue)
         self.prefer(queue)
@@ -65,6 +68,9 @@ class Claimer(ServiceThread):
     def _step(self) -> None:
         """Wait for room in the pools, claim once, and sleep if there is nothing to claim."""
         self._chores.run()
+        if self._is_still_idle():
+            self._sleep()
+            return
         has_room = self._wait_for_room()
         if self._stopping.is_set():
             return
@@ -88,6 +94,13 @@ class Claimer(ServiceThread):
             self._pause()
         elif not (self.finder.stage(self.now) or self.finder.discover_if_due(force=until_empty)):
             self._sleep_or_report_empty(had_none_in_flight=had_none_in_flight)
+
+    def _is_still_idle(self) -> bool:
+        """Poll if nothing has woken the worker. That is cheaper than a claim for each queue."""
+        is_quiet, self._has_slept_through = self._has_slept_through, False
+        # The wait consumes a wake-up that arrives just as it times out.
+        is_woken = self._stopping.is_set() or self._sleeper.notified or self._caps.needs_refill()
+        return is_quiet and not (is_woken or self._on_empty or self.finder.poll())
 
     def _wait_for_room(self) -> bool:
         """Wait briefly for room in the pools and for this shard's turn. Return True on both."""
@@ -125,7 +138,8 @@ class Claimer(ServiceThread):
         self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=timeout)
 
     def _sleep(self) -> None:
-        self._sleeper.sleep([self.finder.due_in, self._chores.due_in], self._note_waiting)
+        timers = [self.finder.due_in, self._chores.due_in]
+        self._has_slept_through = self._sleeper.sleep(timers, self._note_waiting)
 
     def _after_error(self) -> None:
         self._context.turns.end(self._shard, wants_more=False)

@@ -154,10 +154,11 @@ class Sleeper(IdleBackoff):
             self.note_woken(queue)
             self._context.order.note_refilled(queue)
 
-    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> None:
+    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> bool:
         """Sleep until woken, until a full pool frees a slot, or until a poll or a timer is due.
 
         Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
+        Returns whether it was a long sleep that only the next poll has ended.
         """
         capacity, order = self._context.capacity, self._context.order
         free = capacity.with_free_slots(order.served)
@@ -170,12 +171,15 @@ class Sleeper(IdleBackoff):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
             if not self._context.in_flight.wait_for(has_new_slot, timeout=FULL_AFTER):
                 self.withdraw(keep=free)
-            return
+            return False
         if self.should_mark(free):
             self._mark(free)
-        timeout = min(self.next_wait(free), *(timer() for timer in timers))
+        poll_in = self.next_wait(free)
+        poll_at = monotonic() + poll_in
+        timeout = min(poll_in, *(timer() for timer in timers))
         on_sleep()
         self._context.in_flight.wait_for(has_new_slot, timeout=timeout)
+        return poll_in > POLL_EVERY and monotonic() >= poll_at
 
     def withdraw_if_busy(self) -> None:
         """Withdraw the mark if the worker has been continuously busy."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from time import monotonic
 from typing import Final
 
@@ -22,6 +22,10 @@ EMPTY_FOR: Final = 0.05
 #: The most queues that a worker checks one by one. With more, it lists the queues that have jobs.
 #: That is one statement, but it also reads the queues that only other workers serve.
 FEW_QUEUES: Final = 4
+
+#: Seconds without jobs before a discovered queue is forgotten, and how many are kept regardless.
+FORGET_AFTER: Final = 300.0
+KEPT_QUEUES: Final = 20
 
 
 class QueueOrder:
@@ -45,6 +49,8 @@ class QueueOrder:
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
         self._virtual_time = 0.0
+        #: When each queue that was given to ``add`` last had jobs.
+        self._used_at: dict[str, float] = {}
         #: The queues that were given to ``prefer`` since the last claim.
         self.woken: set[str] = set()
         self._preferred: str | None = None
@@ -115,6 +121,8 @@ class QueueOrder:
     def charge(self, queue: str, jobs: int) -> None:
         """Note that this many jobs were claimed from ``queue``."""
         self._empty_until[queue] = 0.0
+        if queue in self._used_at:
+            self._used_at[queue] = monotonic()
         # Start-time fair queuing. A lagging queue goes first once, so queues that share a tenant's
         # cap do not starve. It then continues from the current time, with no turns saved up.
         self._virtual_time = max(self._virtual_time, self._positions[queue])
@@ -139,13 +147,25 @@ class QueueOrder:
     def add(self, queues: Iterable[str]) -> None:
         """Serve these queues too, with the default weight."""
         for queue in queues:
+            if queue in self._used_at or queue not in self._weights:
+                self._used_at[queue] = monotonic()
             if queue not in self._weights:
-                self._ranks[queue] = len(self._weights)
+                self._ranks[queue] = next(reversed(self._ranks.values()), -1) + 1
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
                 self.note_refilled(queue)
         if len(self.served) < len(self._weights):
             self.served = frozenset(self._weights)
+
+    def forget_unused(self, in_flight: Callable[[], Collection[str]]) -> None:
+        """Stop serving the added queues that have long been empty, except those ``in_flight``."""
+        oldest = sorted(self._used_at, key=self._used_at.__getitem__)[:-KEPT_QUEUES]
+        if unused := {one for one in oldest if monotonic() - self._used_at[one] >= FORGET_AFTER}:
+            for queue in unused.difference(in_flight()):
+                del self._weights[queue], self._ranks[queue], self._positions[queue]
+                del self._empty_until[queue], self._used_at[queue]
+            self.served = frozenset(self._weights)
+            self.active &= self.served
 
     def replace(self, queues: Collection[str]) -> None:
         """Serve only these queues, with equal weights. A claim in another thread may go on."""

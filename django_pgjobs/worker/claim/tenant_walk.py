@@ -171,6 +171,8 @@ class TenantWalker:
         """
         walk = self.walks.get(queue)
         if walk is None:
+            if len(self.walks) >= len(self.order.served):
+                self.walks = {one: self.walks[one] for one in self.walks if one in self.order}
             # A random starting point spreads workers that start together across the tenants.
             walk = self.walks[queue] = TenantWalk(
                 after_tenant=self.random.randrange(-1, 2**16),
