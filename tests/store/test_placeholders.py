@@ -6,6 +6,7 @@ import pytest
 
 from django_pgjobs.store.connections.placeholders import NumberedCursor, numbered
 from django_pgjobs.store.connections.sessions import connect
+from django_pgjobs.store.monitoring.jobs import comment_of
 
 
 def test_a_name_has_one_number():
@@ -27,6 +28,22 @@ def test_values_go_where_their_names_were(tables):
         cursor = NumberedCursor(connection)
 
         assert cursor.execute(query, {"a": 1, "b": 3, "unused": 0}).fetchall() == [(2, 3, "1")]
+
+
+def test_a_jobs_comment_is_sent_but_not_cached(connection):
+    numbered.cache_clear()
+    for job_id in range(3):
+        query = f"{comment_of(job_id)} SELECT current_query()"
+        assert NumberedCursor(connection).execute(query, {}).fetchall() == [(query,)]
+
+    assert numbered.cache_info().currsize == 1
+
+
+def test_the_cache_does_not_keep_every_text():
+    for trace in range(2000):
+        numbered(f"SELECT 1 /* trace={trace} */")
+
+    assert numbered.cache_info().currsize < 1000
 
 
 def test_a_value_that_is_missing_is_named(tables):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from functools import cache
+from functools import lru_cache
 from typing import Any, Final, Self
 
 import psycopg
@@ -18,9 +18,12 @@ from .intervals import IntervalLoader
 
 PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
 
+#: The start of the comment that workers put in front of each query of a handler.
+JOB_COMMENT: Final = "/* pgjobs job="
+
 
 class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
-    """Executes statements with named parameters. It caches every text, so there must be few."""
+    """Executes statements with named parameters."""
 
     def __init__(self, connection: psycopg.Connection[Any], **options: Any) -> None:
         super().__init__(connection, **options)
@@ -29,12 +32,16 @@ class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, with ``query`` a text and ``params`` a mapping."""
-        text, names = numbered(query)
+        # In a handler, a comment with the job's id comes first, which must stay out of the cache.
+        start = query.find("*/") + 2 if query.startswith(JOB_COMMENT) else 0
+        text, names = numbered(query[start:])
+        text = query[:start].encode() + text
         values: Mapping[str, Any] = params
         return super().execute(text, [values[name] for name in names], **options)
 
 
-@cache
+# Bounded, because a project's execute wrappers may add other unique text, such as a trace id.
+@lru_cache(maxsize=512)
 def numbered(query: str) -> tuple[bytes, list[str]]:
     """Return a query with ``$1`` for ``%(name)s``, and the names in the order of their numbers."""
     names: list[str] = []

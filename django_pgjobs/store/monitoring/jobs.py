@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 
+from ..connections.placeholders import JOB_COMMENT
 from ..execute import Executor, fetch_rows, fetch_value
 from .transactions import read_now
 
@@ -89,7 +90,7 @@ def read_usual_times(
 
 def comment_of(job_id: int) -> str:
     """Return the SQL comment that workers prepend to each query of a job."""
-    return f"/* pgjobs job={job_id} */"
+    return f"{JOB_COMMENT}{job_id} */"
 
 
 def find_query(connection: Executor, job_id: int) -> RunningQuery | None:
