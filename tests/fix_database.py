@@ -48,6 +48,7 @@ _TABLES = (
     "pgjobs_reservations",
     "pgjobs_job_pauses",
     "pgjobs_job_periods",
+    "pgjobs_id_ranges",
     "job_keys",
     "enqueue_quotas",
     "enqueue_counts",

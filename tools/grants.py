@@ -67,6 +67,9 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
         "')), enqueue_hook(1, 'dead', 'x', 0, '{}', 1, NULL)",
     ),
     "pgjobs_batch_has_reader": ("SELECT pgjobs_batch_has_reader(1)",),
+    "pgjobs_find_finished": ("SELECT pgjobs_find_finished('{0}')", "TABLE pgjobs_id_ranges"),
+    "pgjobs_read_finished": ("SELECT pgjobs_read_finished('{0}')", "TABLE jobs_completed"),
+    "pgjobs_read_members": ("SELECT pgjobs_read_members(0, true)",),
     "pgjobs_close_batch": (
         "INSERT INTO job_batches (id) VALUES (0)",
         "SELECT pgjobs_close_batch(0), pgjobs_close_batch(-1)",
@@ -337,6 +340,7 @@ def derive(connection: psycopg.Connection[Any]) -> str:
         if role == "producer":
             # What get_job() reads through the ORM.
             rights.columns["jobs_completed", "SELECT"] |= {"job_name", "tenant_id"}
+            rights.columns["job_attempts", "SELECT"].add("finished_at")
         else:
             # They check whether the migrations have been applied.
             rights.columns[_MIGRATIONS, "SELECT"].add(_ANY)

@@ -65,7 +65,7 @@ from .celery_results import ResultPruner
 from .cron.overdue_schedules import ScheduleWatch
 from .cron.scheduler import Scheduler, SlotPruner
 from .inspector import Inspector
-from .partitions import HistoryPruner, Partitioner
+from .partitions import HistoryPruner, IdRangeKeeper, Partitioner
 from .presence import PresenceKeeper
 from .quotas import BacklogCounter, QuotaKeeper
 from .reaper import Reaper
@@ -148,6 +148,7 @@ class Maintainer:
                 ddl=settings.maintenance_ddl,
                 detaches=settings.detach_partitions,
             ),
+            IdRangeKeeper(),
             Reaper(
                 lease=settings.lease_duration,
                 interval=settings.reaper_interval,

@@ -20,6 +20,7 @@ from ..store.gates.dependencies import (
     keep_parents,
     prune_batches,
 )
+from ..store.history import measure_ids, review_id_ranges
 from ..store.maintenance.partitions import (
     PARTITIONED,
     Partition,
@@ -158,6 +159,33 @@ class HistoryPruner:
                     if ids := lock(connection, name, retention=retention, limit=batch_size):
                         deleted += [job.id for job in purge_jobs(connection, ids)]
         return Report(touched=deleted, is_full=len(deleted) >= batch_size)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class IdRangeKeeper:
+    """Records which ids each past partition has, as hints for lookups by id.
+
+    It measures them again every day, because restores and moves between shards add old rows.
+    """
+
+    partitions_per_run: int = 10
+    interval: timedelta = timedelta(minutes=10)
+    name: str = "id range keeper"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Measure the newest partitions that are due."""
+        now = read_clock(connection).now
+        partitions = list_partitions(connection, table="jobs_completed")
+        past = past_retention(partitions, now, timedelta(0))
+        due = {one.starts_at: one for one in past if one.starts_at}
+        measured = review_id_ranges(connection, since=min(due, default=now), limit=batch_size)
+        for starts_at, measured_at in measured.items():
+            if abs(now - measured_at) < timedelta(days=1):
+                due.pop(starts_at, None)
+        batch = list(due.values())[-self.partitions_per_run :]
+        for partition in batch:
+            measure_ids(connection, partition)
+        return Report(touched=[one.name for one in batch], is_full=len(due) > len(batch))
 
 
 def missing_days(partitions: Sequence[Partition], now: datetime, days_ahead: int) -> list[date]:

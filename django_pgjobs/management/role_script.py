@@ -32,6 +32,7 @@ _TENANT_ROLES: Final = ("producer", "reader")
 _FUNCTIONS: Final = (
     "check_job, end_of_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, "
     "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags, "
+    "pgjobs_find_finished, pgjobs_periods_to_search, pgjobs_read_finished, pgjobs_read_members, "
     "pgjobs_after_end, pgjobs_batch_has_reader, pgjobs_close_batch, pgjobs_gates_of, "
     "pgjobs_jobs_with_key, pgjobs_next_of_group, pgjobs_reserved"
 )

@@ -222,6 +222,19 @@ class JobKey(InternalModel):
         db_table = "job_keys"
 
 
+class IdRange(InternalModel):
+    pk = models.CompositePrimaryKey("part", "starts_at")
+    part = models.IntegerField()
+    starts_at = models.DateTimeField()
+    ends_at = models.DateTimeField()
+    measured_at = models.DateTimeField()
+    first_id = models.BigIntegerField(null=True)
+    last_id = models.BigIntegerField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_id_ranges"
+
+
 class JobHook(InternalModel):
     job_name = models.TextField(primary_key=True)
     hook_name = models.TextField()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
@@ -55,7 +55,8 @@ class JobQuerySet(models.QuerySet[Any]):
         The attempts are read last, so they include every attempt that the job's row counts.
         """
         job = find_job(job_id)
-        attempts = list(JobAttempt.objects.filter(job_id=job_id).order_by("claim"))
+        rows = _recorded_attempts(job) if job else JobAttempt.objects.filter(job_id=job_id)
+        attempts = list(rows.order_by("claim"))
         if job is None and not attempts:
             return None
         if job is not None and job.status in _ATTEMPTS_WITHOUT_ROW:
@@ -246,22 +247,38 @@ def find_among(
     tables: Mapping[Any, models.QuerySet[Any]], job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""
-    today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
-    lookups: list[tuple[type[BaseJob], dict[str, datetime]]] = [
-        (ActiveJob, {}),
-        # An id does not identify a partition, and planning for all of them is slow. Most lookups
-        # are for jobs that just finished, so try today's first. A wrong clock only costs time.
-        (CompletedJob, {"completed_at__gte": today, "completed_at__lt": today + timedelta(1)}),
-        (CompletedJob, {}),
-        # The job may have been redriven between the queries.
-        (ActiveJob, {}),
-    ]
     found = (
         tables[model].filter(pk=job_id, **bounds).first()
-        for model, bounds in lookups
+        for model, bounds in _places_to_look(job_id)
         if model in tables
     )
     return next(filter(None, found), None)
+
+
+def _places_to_look(job_id: int) -> Iterator[tuple[type[BaseJob], dict[str, datetime]]]:
+    """Yield the tables that may have a job, with time bounds that select its partition."""
+    yield ActiveJob, {}
+    # Most lookups are for jobs that just finished, and this saves them a round trip.
+    today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+    yield CompletedJob, {"completed_at__gte": today, "completed_at__lt": today + timedelta(1)}
+    search = "SELECT id, completed_at FROM pgjobs_find_finished(ARRAY[%s::bigint])"
+    is_possible = abs(int(job_id)) <= models.BigIntegerField.MAX_BIGINT
+    for job in CompletedJob.objects.raw(search, [job_id]) if is_possible else ():
+        yield CompletedJob, {"completed_at": job.completed_at}
+        # Its row has moved to another partition meanwhile.
+        yield CompletedJob, {}
+    # The job may have been redriven between the queries.
+    yield ActiveJob, {}
+
+
+def _recorded_attempts(job: ActiveJob | CompletedJob) -> models.QuerySet[JobAttempt]:
+    """Return a job's attempts, from the partitions of its lifetime if all of them are there."""
+    anywhere = JobAttempt.objects.filter(job_id=job.id)
+    nearby = anywhere.filter(finished_at__gte=job.created_at)
+    if isinstance(job, CompletedJob):
+        nearby = nearby.filter(finished_at__lte=job.completed_at)
+    ended = job.claims - (job.status in _ATTEMPTS_WITHOUT_ROW)
+    return anywhere if ended and nearby.filter(claim__lte=ended).count() < ended else nearby
 
 
 def find_error(job: ActiveJob | CompletedJob) -> str | None:
@@ -270,9 +287,7 @@ def find_error(job: ActiveJob | CompletedJob) -> str | None:
         return job.error_message or job.error_class
     if job.claims == int(job.status == JobStatus.RUNNING):
         return None  # No attempt has finished yet.
-    failures = JobAttempt.objects.filter(
-        job_id=job.id, generation=job.generation, error_class__isnull=False
-    )
+    failures = _recorded_attempts(job).filter(generation=job.generation, error_class__isnull=False)
     last = failures.order_by("-claim").only("error_message", "error_class").first()
     return last and (last.error_message or last.error_class)
 

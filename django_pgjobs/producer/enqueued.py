@@ -346,7 +346,7 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
     has_details = needs_details or may_read_details(connections[alias])
     # No other columns, so that a web process needs no access to the arguments.
     details: dict[Any, tuple[str, ...]] = {
-        ActiveJob: ("progress", "claims", "generation"),
+        ActiveJob: ("progress", "claims", "generation", "created_at"),
         CompletedJob: ("result", "error_message", "error_class"),
     }
     tables = {

@@ -10,6 +10,7 @@ from typing import TypedDict, Unpack
 from ..states import JobStatus
 from .connections.arrays import bigints
 from .execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
+from .history import read_lifetimes
 
 
 @dataclass(frozen=True, slots=True)
@@ -272,7 +273,8 @@ def expire_leases(
 
 def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[AffectedJob]:
     """Delete jobs that are not running. See sql/administer/purge_jobs.sql."""
-    return fetch_rows(connection, "administer/purge_jobs", {"ids": list(ids)}, AffectedJob)
+    params = {"ids": list(ids), **read_lifetimes(connection, ids)}
+    return fetch_rows(connection, "administer/purge_jobs", params, AffectedJob)
 
 
 def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:

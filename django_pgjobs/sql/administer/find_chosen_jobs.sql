@@ -5,18 +5,11 @@
 --
 -- Returns one row like find_unfinished_jobs: `ids` (ascending), their `tenants`, how many are `running`,
 -- `last_id` (null) and `examined` (0).
--- Index   jobs_active_pkey; jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey; jobs_completed_pkey
 WITH chosen AS MATERIALIZED (
-    SELECT wanted.id,
-        job.tenant_id,
-        job.status
-    FROM unnest(%(ids)s::bigint[]) AS wanted (id)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.tenant_id, jobs_active.status FROM jobs_active WHERE jobs_active.id = wanted.id
-        UNION ALL
-        SELECT jobs_completed.tenant_id, jobs_completed.status FROM jobs_completed WHERE jobs_completed.id = wanted.id
-        LIMIT 1
-    ) AS job
+    SELECT job.id, job.tenant_id, job.status FROM jobs_active AS job WHERE job.id = ANY (%(ids)s::bigint[])
+    UNION ALL
+    SELECT job.id, job.tenant_id, job.status FROM @finished_jobs(%(ids)s::bigint[]) AS job
 )
 SELECT coalesce(array_agg(chosen.id ORDER BY chosen.id), '{}') AS ids,
     coalesce(array_agg(DISTINCT chosen.tenant_id), '{}') AS tenants,

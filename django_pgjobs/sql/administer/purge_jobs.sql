@@ -1,13 +1,16 @@
 -- purge_jobs: delete jobs that are not running, with their attempts, steps and messages.
 --
--- ids  bigint[]
+-- ids     bigint[]
+-- since   timestamptz  these three are from read_lifetimes
+-- until   timestamptz
+-- recent  timestamptz
 --
 -- Each job's outcome is saved for its dependents and its batch, and an unfinished job counts as cancelled.
 -- The maintenance process prunes the permits, group positions and cursors.
 --
 -- Returns `id` and `tenant_id` of each.
 -- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, and job_batches rows, ascending, until commit.
--- Index   jobs_active_pkey; jobs_completed_pkey and job_attempts_pkey, in every partition
+-- Index   jobs_active_pkey; jobs_completed_pkey and job_attempts_pkey
 WITH unfinished AS MATERIALIZED (
     SELECT job.id,
         job.tenant_id,
@@ -36,6 +39,7 @@ finished AS MATERIALIZED (
         SELECT @outcome_columns(jobs_completed)
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
+            AND @is_in_lifetimes(jobs_completed.completed_at)
         LIMIT 1
         FOR UPDATE SKIP LOCKED
     ) AS job
@@ -61,8 +65,9 @@ gone_finished AS (
     WHERE jobs_completed.id = ANY (ARRAY(SELECT finished.id FROM finished))
         AND jobs_completed.id = finished.id
         AND jobs_completed.completed_at = finished.completed_at
+        AND @is_in_lifetimes(jobs_completed.completed_at)
 ),
-gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged))),
+gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged)) AND @is_in_lifetimes(job_attempts.finished_at)),
 gone_steps AS (@delete_for_jobs(pgjobs_steps, ARRAY(SELECT purged.id FROM purged))),
 gone_messages AS (@delete_for_jobs(pgjobs_messages, ARRAY(SELECT purged.id FROM purged))),
 gone_dependencies AS (@delete_for_jobs(job_dependencies, ARRAY(SELECT purged.id FROM purged))),

@@ -13,7 +13,7 @@
 -- Returns `gate` of each blocked job, and `missing_id` of each missing parent. If any is missing, the
 -- caller rolls back.
 -- Locks   only new rows.
--- Index   jobs_active_pkey, jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey, jobs_completed_pkey
 WITH given AS MATERIALIZED (
     SELECT unordered.job_id,
         unordered.parent_id,
@@ -31,11 +31,12 @@ parents AS MATERIALIZED (
     SELECT named.id,
         named.is_batch,
         CASE
-            WHEN NOT named.is_batch AND coalesce(
-                (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = named.id),
-                (SELECT jobs_completed.id FROM jobs_completed WHERE jobs_completed.id = named.id LIMIT 1)
-            ) IS NOT NULL THEN @JOB_GATE
-            WHEN (SELECT job_batches.id FROM job_batches WHERE job_batches.id = named.id) IS NOT NULL THEN @BATCH_GATE
+            WHEN NOT named.is_batch AND @is_unfinished(named.id) THEN @JOB_GATE
+            WHEN @is_batch(named.id) THEN @BATCH_GATE
+            WHEN NOT named.is_batch AND named.id IN (
+                SELECT ended.id
+                FROM @finished_jobs(ARRAY(SELECT given.parent_id FROM given WHERE NOT @is_batch(given.parent_id))) AS ended
+            ) THEN @JOB_GATE
         END AS kind
     FROM (
         SELECT DISTINCT given.parent_id AS id,

@@ -30,7 +30,7 @@ members AS (
     UNION ALL
     SELECT 'pending', NULL FROM outsiders WHERE @is_unfinished(outsiders.id)
     UNION ALL
-    SELECT job.status, job.fingerprint FROM jobs_completed AS job WHERE job.id = ANY (ARRAY(SELECT outsiders.id FROM outsiders))
+    SELECT job.status, job.fingerprint FROM @finished_jobs(ARRAY(SELECT outsiders.id FROM outsiders)) AS job
 )
 SELECT count(*) FILTER (WHERE members.status = 'pending')::integer AS unfinished,
     count(*) FILTER (WHERE members.status = 'completed')::integer AS completed,

@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- Returns `id` of each, and `is_redriving`: another session has a redrive open. See hold_cancellations.
--- Index   jobs_active_pkey, jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey, jobs_completed_pkey
 SELECT missed.id,
     EXISTS (
         SELECT FROM pg_locks
@@ -14,4 +14,4 @@ SELECT missed.id,
     ) AS is_redriving
 FROM (SELECT DISTINCT edge.job_id AS id FROM job_dependencies AS edge WHERE edge.job_id = ANY (%(ids)s::bigint[])) AS missed
 WHERE @is_unfinished(missed.id)
-    OR (SELECT @is_cancelled_by_parents(job) FROM jobs_completed AS job WHERE job.id = missed.id LIMIT 1)
+    OR missed.id IN (SELECT job.id FROM @finished_rows(%(ids)s::bigint[]) AS job WHERE @is_cancelled_by_parents(job))

@@ -41,6 +41,9 @@ END
 -- is_unfinished(job_id): whether a job can still run. Unlike EXISTS, this is always planned as one index probe.
 ((SELECT probed.id FROM jobs_active AS probed WHERE probed.id = @job_id) IS NOT NULL)
 
+-- is_batch(id): whether an id is that of a batch.
+((SELECT probed.id FROM job_batches AS probed WHERE probed.id = @id) IS NOT NULL)
+
 -- has_unfinished_member(batch_id): whether any job of a batch can still run.
 ((SELECT member.id FROM jobs_active AS member WHERE member.batch_id = @batch_id ORDER BY member.id LIMIT 1) IS NOT NULL)
 
@@ -50,25 +53,18 @@ END
 -- has_blocked_jobs(gate): whether any job is blocked at a gate.
 ((SELECT held.id FROM jobs_active AS held WHERE held.held_by = @gate ORDER BY held.tenant_id LIMIT 1) IS NOT NULL)
 
--- parent_outcome(edge): one row with the `outcome` of a finished parent, and the `job_id` that decides it, if known.
--- A job that cannot be found has failed. A batch has failed if any member has, in the history or no longer.
-SELECT coalesce((SELECT @outcome(ended) FROM jobs_completed AS ended WHERE ended.id = @edge.parent_id LIMIT 1), 'failure') AS outcome,
-    @edge.parent_id AS job_id
-WHERE NOT @edge.is_batch
-UNION ALL
+-- batch_outcome(id): one row with the `outcome` of a finished batch, and the `job_id` that decides it, if known.
+-- A batch has failed if any member has, in the history or no longer.
 SELECT CASE
-        WHEN failed.id IS NOT NULL
-            OR (SELECT true FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = @edge.parent_id AND @has_failed(kept) LIMIT 1)
-            OR (SELECT job_batches.purged > 0 FROM job_batches WHERE job_batches.id = @edge.parent_id)
+        WHEN count(*) > 0
+            OR (SELECT true FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = @id AND @has_failed(kept) LIMIT 1)
+            OR (SELECT job_batches.purged > 0 FROM job_batches WHERE job_batches.id = @id)
             THEN 'failure'
         ELSE 'success'
-    END,
-    failed.id
-FROM (SELECT) AS one
-LEFT JOIN (
-    SELECT ended.id FROM jobs_completed AS ended WHERE ended.batch_id = @edge.parent_id AND @has_failed(ended) LIMIT 1
-) AS failed ON true
-WHERE @edge.is_batch
+    END AS outcome,
+    min(ended.id) AS job_id
+FROM pgjobs_read_members(@id, with_successes => false) AS ended
+WHERE @has_failed(ended)
 
 -- verdicts(ids): judge the jobs in an array, whose parents have all finished. One without a row runs in any case.
 -- Gives `id`, `reason` (why it must not run, or null), `is_unneeded` (that is no failure), `failed_id` (a job that
@@ -79,13 +75,23 @@ WITH edges AS MATERIALIZED (
     WHERE edge.job_id = ANY (@ids)
         AND edge.wants <> 'end'
 ),
--- A lookup in the history probes every partition, so each parent is read once, however many dependents it has.
+-- Each parent is read once, however many dependents it has. A job that cannot be found has failed.
+named AS MATERIALIZED (SELECT DISTINCT edges.parent_id, edges.is_batch FROM edges WHERE edges.saved IS NULL),
 parents AS MATERIALIZED (
-    SELECT named.parent_id, parent.outcome, parent.job_id
-    FROM (SELECT DISTINCT edges.parent_id, edges.is_batch FROM edges WHERE edges.saved IS NULL) AS named
+    SELECT job.id AS parent_id, coalesce(min(job.outcome), 'failure') AS outcome, job.id AS job_id
+    FROM (
+        SELECT named.parent_id, NULL FROM named WHERE NOT named.is_batch
+        UNION ALL
+        SELECT ended.id, @outcome(ended) FROM @finished_jobs(ARRAY(SELECT named.parent_id FROM named WHERE NOT named.is_batch)) AS ended
+    ) AS job (id, outcome)
+    GROUP BY job.id
+    UNION ALL
+    SELECT named.parent_id, batch.outcome, batch.job_id
+    FROM named
     CROSS JOIN LATERAL (
-        @parent_outcome(named)
-    ) AS parent
+        @batch_outcome(named.parent_id)
+    ) AS batch
+    WHERE named.is_batch
 )
 SELECT edges.job_id AS id,
     'Not run, because ' || coalesce(
@@ -110,9 +116,8 @@ CASE WHEN @is_cancelled_by_parents(@job) THEN substring(@job.error_message, '[0-
 -- fallbacks(ids): the `id` of each job in an array, with the `fallback_id` of each job that its failure has let go.
 SELECT failed.id,
     edge.job_id AS fallback_id
-FROM unnest(@ids) AS failed (id)
-CROSS JOIN LATERAL (SELECT job.batch_id FROM jobs_completed AS job WHERE job.id = failed.id LIMIT 1) AS ended
-JOIN job_dependencies AS edge ON edge.parent_id = ANY (ARRAY[failed.id, ended.batch_id])
+FROM @finished_rows(@ids) AS failed
+JOIN job_dependencies AS edge ON edge.parent_id = ANY (ARRAY[failed.id, failed.batch_id])
 WHERE edge.wants = 'failure'
     AND NOT @is_hook(edge)
     AND (SELECT NOT @is_parent_gate(fallback.held_by) FROM jobs_active AS fallback WHERE fallback.id = edge.job_id)

@@ -43,7 +43,7 @@ joining AS MATERIALIZED (
     WHERE superseded.successor_id IS NOT NULL
         AND memberships.batch_id IS DISTINCT FROM coalesce(
             (SELECT job.batch_id FROM jobs_active AS job WHERE job.id = superseded.successor_id),
-            (SELECT job.batch_id FROM jobs_completed AS job WHERE job.id = superseded.successor_id LIMIT 1)
+            (SELECT job.batch_id FROM @finished_rows(ARRAY[superseded.successor_id]) AS job LIMIT 1)
         )
 ),
 joined AS (

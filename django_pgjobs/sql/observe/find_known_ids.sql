@@ -3,11 +3,12 @@
 -- ids  bigint[]
 --
 -- Returns each `id` that exists.
--- Index   jobs_active_pkey, jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey, jobs_completed_pkey
 SELECT given.id
 FROM unnest(%(ids)s::bigint[]) AS given (id)
-WHERE coalesce(
-        (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = given.id),
-        (SELECT job_batches.id FROM job_batches WHERE job_batches.id = given.id),
-        (SELECT jobs_completed.id FROM jobs_completed WHERE jobs_completed.id = given.id LIMIT 1)
-    ) IS NOT NULL
+WHERE @is_unfinished(given.id)
+    OR @is_batch(given.id)
+    OR given.id IN (
+        SELECT ended.id
+        FROM @finished_jobs(ARRAY(SELECT other FROM unnest(%(ids)s::bigint[]) AS other WHERE NOT @is_batch(other))) AS ended
+    )

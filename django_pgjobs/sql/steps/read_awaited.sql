@@ -9,16 +9,14 @@
 -- Returns one row. `is_known`: the job or batch exists. `has_lost_results`: one was erased, or deleted without being
 -- saved. `size`: of the outcomes. `outcomes`: a JSON array of [id, name, status, result, error]; null if unfinished or
 -- too large. They are measured one by one, because building the array takes several times their size in memory.
--- Index   jobs_active_pkey, jobs_active_batch; jobs_completed_pkey and jobs_completed_batch, in every partition
+-- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
 WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
 found AS MATERIALIZED (
     SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
-    FROM jobs_completed AS job
-    WHERE job.id = ANY (ARRAY(SELECT singles.id FROM singles))
+    FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
     UNION ALL
     SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
-    FROM jobs_completed AS job
-    WHERE job.batch_id = (SELECT batch.id FROM batch)
+    FROM pgjobs_read_members((SELECT batch.id FROM batch), with_successes => true) AS job
     UNION ALL
     SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL, kept.status = 'completed' AND kept.result IS NULL
     FROM pgjobs_batch_outcomes AS kept

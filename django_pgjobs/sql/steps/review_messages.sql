@@ -33,7 +33,7 @@ orphans AS MATERIALIZED (
     SELECT found.ctid
     FROM found
     WHERE found.is_awaited IS NULL
-        AND (SELECT ended.id FROM jobs_completed AS ended WHERE ended.id = found.job_id LIMIT 1) IS NULL
+        AND found.job_id NOT IN (SELECT ended.id FROM @finished_jobs(ARRAY(SELECT job_id FROM found)) AS ended)
 ),
 deleted AS (
     DELETE FROM pgjobs_messages

@@ -1,0 +1,46 @@
+"""Lookups in the history by id: the hints that guide them, and the bounds for a write."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+import psycopg
+
+from ..sql import statement
+from .execute import Executor, JobId, fetch_value, run
+from .maintenance.partitions import CLOCK_SKEW, Partition
+
+
+def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, datetime | None]:
+    """Return the parameters of ``@is_in_lifetimes``. See sql/partitions/read_lifetimes.sql."""
+    params = {"ids": list(ids)}
+    ((since, until, now, attempts),) = run(connection, "partitions/read_lifetimes", params)
+    if attempts and count_attempts_between(connection, ids, since, until) != attempts:
+        # The clock may have been set back, so the others can be anywhere.
+        since = until = None
+    return {"since": since, "until": until, "recent": now - CLOCK_SKEW}
+
+
+def count_attempts_between(
+    connection: Executor, ids: Sequence[JobId], since: datetime, until: datetime
+) -> int:
+    """Count the attempts of jobs in a period. See sql/partitions/count_attempts_between.sql."""
+    params = {"ids": list(ids), "since": since, "until": until}
+    return int(fetch_value(connection, "partitions/count_attempts_between", params))
+
+
+def measure_ids(connection: psycopg.Connection[Any], partition: Partition) -> None:
+    """Record which ids a partition has. See sql/partitions/measure_ids.sql."""
+    bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
+    # Send literals. With parameters, the session's generic plan would lock every partition.
+    with psycopg.ClientCursor(connection) as cursor:
+        cursor.execute(statement("partitions/measure_ids"), bounds)
+
+
+def review_id_ranges(
+    connection: Executor, *, since: datetime, limit: int
+) -> dict[datetime, datetime]:
+    """Return when each partition was measured. See sql/partitions/review_id_ranges.sql."""
+    return dict(run(connection, "partitions/review_id_ranges", {"since": since, "limit": limit}))
