@@ -163,9 +163,9 @@ def statements_of(role: str) -> set[str]:
     found = {"celery_bus/write_bus"} | (set() if role == "producer" else {"celery_bus/read_bus"})
     paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
     # A role that sends Celery tasks may start a chord, revoke tasks, and read or delete results.
-    paths |= {*(PACKAGE / "celery").glob("result*.py"), PACKAGE / "celery" / "revoking.py"}
+    paths |= {*(PACKAGE / "celery").glob("result*.py"), PACKAGE / "celery/broker/revoking.py"}
     if "alerts" in ROLES[role][1]:
-        _add_with_siblings(PACKAGE / "observability" / "health.py", paths)
+        _add_with_siblings(PACKAGE / "observability/status/health.py", paths)
     for path in paths:
         if path.name not in LEFT_OUT.get(role, ()):
             for name in _imports_of_store(path):
@@ -174,13 +174,14 @@ def statements_of(role: str) -> set[str]:
 
 
 def _add_with_siblings(path: Path, paths: set[Path]) -> None:
-    """Add a module, and those of its own folder that it imports, directly or indirectly."""
-    if path.exists() and path not in paths:
+    """Add a module, and those of ``observability`` that it imports, directly or indirectly."""
+    if path.exists() and path not in paths and path.is_relative_to(PACKAGE / "observability"):
         paths.add(path)
         for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.ImportFrom) and node.level == 1:
+            if isinstance(node, ast.ImportFrom) and node.level:
+                folder = path.parents[node.level - 1]
                 for name in [node.module] if node.module else [one.name for one in node.names]:
-                    _add_with_siblings(path.with_name(f"{name}.py"), paths)
+                    _add_with_siblings(folder / f"{name.replace('.', '/')}.py", paths)
 
 
 def _statements_by_function() -> dict[str, set[str]]:

@@ -3,6 +3,7 @@
 -- producer: enqueues jobs.
 GRANT SELECT, INSERT, UPDATE (jobs) ON enqueue_counts TO :"producer";
 GRANT SELECT ON enqueue_quotas TO :"producer";
+GRANT SELECT (finished_at) ON job_attempts TO :"producer";
 GRANT SELECT (id, outsiders, purged, is_closed), INSERT (name), UPDATE (outsiders) ON job_batches TO :"producer";
 GRANT SELECT (job_id) ON job_cursors TO :"producer";
 GRANT SELECT (job_id, parent_id, is_batch), INSERT (job_id, parent_id, is_batch, wants) ON job_dependencies TO :"producer";
@@ -18,6 +19,7 @@ GRANT SELECT, INSERT (group_id, size, expires_at), UPDATE (size, returned, expir
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"producer";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"producer";
 GRANT INSERT ON pgjobs_gate_changes TO :"producer";
+GRANT SELECT ON pgjobs_id_ranges TO :"producer";
 GRANT SELECT (job_id, name, topic, key, position), INSERT ON pgjobs_messages TO :"producer";
 GRANT SELECT (job_id, finished_at, deadline, claim, name, kind, topics, message) ON pgjobs_steps TO :"producer";
 GRANT SELECT (queue_name, priority_aging) ON queue_config TO :"producer";
@@ -61,6 +63,7 @@ GRANT SELECT, INSERT, UPDATE (size, returned, expires_at), DELETE ON pgjobs_cele
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"worker";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"worker";
 GRANT INSERT ON pgjobs_gate_changes TO :"worker";
+GRANT SELECT ON pgjobs_id_ranges TO :"worker";
 GRANT SELECT ON pgjobs_job_pauses TO :"worker";
 GRANT SELECT, INSERT, UPDATE (completed, failed, dead, microseconds) ON pgjobs_job_periods TO :"worker";
 GRANT SELECT, INSERT, UPDATE (is_new) ON pgjobs_messages TO :"worker";
@@ -111,6 +114,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_chords TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_results TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_revocations TO :"admin";
 GRANT SELECT, INSERT, DELETE ON pgjobs_gate_changes TO :"admin";
+GRANT SELECT ON pgjobs_id_ranges TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_job_pauses TO :"admin";
 GRANT SELECT ON pgjobs_job_periods TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_messages TO :"admin";
@@ -158,6 +162,7 @@ GRANT SELECT (group_id, task_id, is_addition, position, is_success) ON pgjobs_ce
 GRANT SELECT ON pgjobs_celery_chords TO :"reader";
 GRANT SELECT (key, is_success, expires_at) ON pgjobs_celery_results TO :"reader";
 GRANT SELECT ON pgjobs_celery_revocations TO :"reader";
+GRANT SELECT ON pgjobs_id_ranges TO :"reader";
 GRANT SELECT (job_name, job_names, paused_at, paused_by, paused_until) ON pgjobs_job_pauses TO :"reader";
 GRANT SELECT ON pgjobs_job_periods TO :"reader";
 GRANT SELECT (job_id, tenant_id, sent_at, is_new, position) ON pgjobs_messages TO :"reader";

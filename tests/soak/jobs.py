@@ -90,4 +90,4 @@ def measure():
     if tracemalloc.is_tracing():
         lines = tracemalloc.take_snapshot().statistics("lineno")
         objects.update({str(line.traceback): line.count for line in lines})
-    return {"sizes": sizes, "objects": dict(objects)}
+    return {"sizes": sizes, "objects": dict(objects.most_common(300))}
