@@ -42,6 +42,7 @@ RUNS_OF_FORMAT_3 = [
     *("draft approval", "approval yes too", "archive surname id"),
     *("hours 30", "hours 8", "total hours 38"),
 ]
+NEW_IN_FORMAT_4 = ["refund by card", "refund to DE02, card expired", "with a fallback"]
 
 
 @dataclass
@@ -106,7 +107,9 @@ class Site:
         runs = self.values("SELECT label FROM payroll_runs ORDER BY id")
         if "child" in ids:
             expected = RUNS_OF_FORMAT_3 if "approval" in ids else RUNS_OF_FORMAT_2
-            assert Counter(runs) == Counter(expected)
+            assert Counter(runs) == Counter(
+                expected + (NEW_IN_FORMAT_4 if "refund" in ids else [])
+            )
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order
         else:

@@ -146,6 +146,13 @@ def fill_format_3():
     chord(members)(tasks.add_hours.s())
 
 
+def fill_format_4():
+    from payroll import jobs
+
+    enqueue(jobs.refund, "refund")
+    enqueue(jobs.pay, "not needed", after_failed=enqueue(jobs.pay, "with a fallback"))
+
+
 def fill():
     from payroll import jobs
 
@@ -159,6 +166,8 @@ def fill():
         fill_format_2()
     if jobs.HAS_FORMAT_3:
         fill_format_3()
+    if jobs.HAS_FORMAT_4:
+        fill_format_4()
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
         "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"

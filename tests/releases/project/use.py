@@ -61,6 +61,8 @@ def unblock(ids):
         assert not get_job(ids["approval"]).send("first", "no")
         assert get_job(ids["approval"]).send("second", "too")
         assert operations.resume_job(operator, jobs.archive)
+    if "refund" in ids:
+        assert get_job(ids["refund"]).send("account", "DE02")
     # An hour passes.
     sql("UPDATE jobs_active SET scheduled_at = now() WHERE scheduled_at > now()")
     sql("UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'")

@@ -14,6 +14,7 @@ from django_pgjobs import Breaker, JobContext, Retry, Snooze, job
 
 HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
 HAS_FORMAT_3 = hasattr(JobContext, "step")
+HAS_FORMAT_4 = hasattr(JobContext, "uid")
 LATER = timedelta(hours=1)
 DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
 
@@ -105,3 +106,17 @@ if HAS_FORMAT_3:
     @job
     def archive(*, label: str, columns: dict):
         note(f"{label} {' '.join(columns)}")
+
+
+if HAS_FORMAT_4:
+
+    @job
+    def refund(context: JobContext, *, label: str):
+        def by_card():
+            note(f"{label} by card")
+            raise ValueError("expired")
+
+        try:
+            context.step("card", by_card)
+        except ValueError as error:
+            note(f"{label} to {context.receive('account').value}, card {error}")
