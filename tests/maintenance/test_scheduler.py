@@ -544,17 +544,20 @@ class TestUniqueJobs:
         assert slots() == ["15 01:00"]
         assert records(connection) == [("01:00", "slot"), ("02:00", "skipped")]
 
-    def test_maintenance_waits_for_no_transaction(self, connect, scheduler):
+    @pytest.mark.parametrize(("commits", "record"), [(True, "skipped"), (False, "slot")])
+    def test_an_uncommitted_duplicate_holds_back_only_its_own_schedule(
+        self, connect, scheduler, commits, record
+    ):
         hourly(job_name="tests.known")
         hourly(job_name="tests.noop")
         maintenance, other = connect(options="-c lock_timeout=50ms"), connect()
-        with other.transaction():
+        names = ActiveJob.objects.values_list("job_name", flat=True)
+        with other.transaction(force_rollback=not commits):
             enqueue_job(other, new_job(job_name="tests.known", idempotency_key="*"))
 
             scheduler.run_once(maintenance, batch_size=10, now=MIDNIGHT + HOUR)
 
-        assert sorted(ActiveJob.objects.values_list("job_name", flat=True)) == [
-            "tests.known",
-            "tests.known",
-            "tests.noop",
-        ]
+            assert list(names.all()) == ["tests.noop"]
+        scheduler.run_once(maintenance, batch_size=10, now=MIDNIGHT + HOUR)
+        assert sorted(names.all()) == ["tests.known", "tests.noop"]
+        assert sorted(records(other)) == [("01:00", record), ("01:00", "slot")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -16,6 +16,7 @@ from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import InvalidSchedule
 from ...schedule_policies import Overlap
+from ...store.administer import limit_lock_wait
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
 from ...store.schedules import (
@@ -35,6 +36,8 @@ from ..service import Report
 from .due import Decision, decide, jitter_of
 
 logger = logging.getLogger("django_pgjobs.maintenance")
+
+_Decisions = Sequence[tuple[DueSchedule, Decision | InvalidSchedule]]
 
 #: These keep a transaction short: each schedule may have a thousand runs to catch up on.
 MAX_SCHEDULES: Final = 200
@@ -75,15 +78,32 @@ class Scheduler:
         with connection.transaction():
             schedules = lock_due_schedules(connection, limit=limit, now=now)
             decisions = _decide_all(schedules, _unfinished(connection, schedules))
-            fired = self._fire(connection, decisions, now) if decisions else []
+            results = [self._try_to_fire(connection, decisions, now)] if decisions else []
+            if None in results:
+                # Find the schedules whose keys are in use, without waiting for each again.
+                limit_lock_wait(connection, timeout="1ms")
+                results = [self._try_to_fire(connection, [one], now) for one in decisions]
         is_full = len(schedules) >= limit or len(decisions) < len(schedules)
-        return Report(touched=[slot.job_id for slot in fired], is_full=is_full)
+        return Report(
+            touched=[slot.job_id for fired in results for slot in fired or ()],
+            is_full=is_full and any(fired is not None for fired in results),
+        )
+
+    def _try_to_fire(
+        self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
+    ) -> list[FiredSlot] | None:
+        """Fire all, or return None if an open transaction is enqueueing one of the unique keys.
+
+        Maintenance can't wait to learn whether that commits, so the schedules stay due.
+        """
+        try:
+            with connection.transaction():
+                return self._fire(connection, decisions, now)
+        except (LockNotAvailable, UniqueViolation):
+            return None
 
     def _fire(
-        self,
-        connection: psycopg.Connection[Any],
-        decisions: Sequence[tuple[DueSchedule, Decision | InvalidSchedule]],
-        now: datetime | None,
+        self, connection: psycopg.Connection[Any], decisions: _Decisions, now: datetime | None
     ) -> list[FiredSlot]:
         firings = [
             firing
@@ -92,7 +112,7 @@ class Scheduler:
             for firing in self._firings(schedule, decision)
         ]
         firings, held, holders = _split_unique(connection, firings)
-        fired = _fire_unique(connection, firings, now=now) if firings else []
+        fired = fire_slots(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)
             for schedule, decision in decisions
@@ -235,19 +255,3 @@ def _split_unique(
         if key:
             seen.add(key)
     return *parts, {firings[position - 1].schedule_id: job for position, job in held.items()}
-
-
-def _fire_unique(
-    connection: psycopg.Connection[Any], firings: Sequence[Firing], *, now: datetime | None
-) -> list[FiredSlot]:
-    """Enqueue the jobs of the given times, in the current transaction.
-
-    Maintenance must not wait for other sessions. If one is enqueueing a job with the same key at
-    this moment, the scheduled jobs are enqueued without their keys.
-    """
-    try:
-        with connection.transaction():
-            return fire_slots(connection, firings, now=now)
-    except (LockNotAvailable, UniqueViolation):
-        keyless = [replace(firing, idempotency_key=None) for firing in firings]
-        return fire_slots(connection, keyless, now=now)
