@@ -67,3 +67,13 @@ def test_errors_are_grouped_for_one_declared_job(db, declare):
         )
 
     assert [group.count for group in monitoring.error_groups(timedelta(days=1), job=pay)] == [1]
+
+
+def test_an_unreadable_table_is_a_problem_with_details(connection):
+    connection.execute("ALTER TABLE queue_config RENAME TO renamed")
+    try:
+        report = monitoring.health()
+    finally:
+        connection.execute("ALTER TABLE renamed RENAME TO queue_config")
+
+    assert [one["kind"] for one in report["problem_details"]] == ["unavailable"]

@@ -14,7 +14,7 @@ from ...store.connections.sessions import SessionOptions, connect
 from ..database.schema import first_line, require_usable_schema
 from .disruptions import find_write_problem
 from .health import read_health
-from .problems import Kind, problems_as_dict
+from .problems import Kind, Problem, problems_as_dict
 
 
 def report_health(aliases: Iterable[str] | None = None) -> dict[str, Any]:
@@ -35,10 +35,10 @@ def _check() -> dict[str, Any]:
                 return problems_as_dict([refusal])
             return read_health(connection, settings).as_dict()
     except CommandError as error:
-        return {"is_healthy": False, "problems": [str(error)]}
+        return problems_as_dict([Problem(str(error), is_error=True)])
     except psycopg.Error as error:
         problem = f"The job tables cannot be read: {first_line(error)}. Run pgjobs_doctor."
-        return {"is_healthy": False, "problems": [problem]}
+        return problems_as_dict([Problem(problem, is_error=True)])
 
 
 def _joined(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:
