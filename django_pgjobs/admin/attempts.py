@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
-from django.urls import URLPattern, reverse
+from django.urls import reverse
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 from django.utils.translation import gettext_lazy as _
@@ -46,15 +46,11 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     search_help_text = _("Search by job id.")
     change_list_template = "pgjobs/list.html"
 
+    django_pages = ("changelist",)
     pages: ClassVar[Any] = {"errors": lambda: views.errors.show_error_groups}
 
     #: Columns that the list never reads.
     private_fields: ClassVar[tuple[str, ...]] = ("error_message", "traceback", "log")
-
-    def get_urls(self) -> list[URLPattern]:
-        """Return only the URLs of the list and the error groups."""
-        names = {f"{self._url_prefix}_{name}" for name in ("changelist", "errors")}
-        return [pattern for pattern in super().get_urls() if pattern.name in names]
 
     def get_changelist(self, request: HttpRequest, **kwargs: Any) -> Any:
         return views.changelists.AttemptChangeList

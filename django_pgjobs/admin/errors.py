@@ -21,24 +21,20 @@ from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
 from ..observability.durations import age_of
-from ..observability.errors import summarize_errors
+from ..observability.status.health import DEAD_WITHIN
 from ..observability.status.mutes import is_muted
 from ..shards import on_shard
-from ..store.monitoring.errors import ErrorGroup
+from ..store.monitoring.errors import ErrorGroup, read_error_groups
 from ..store.monitoring.mutes import list_muted_errors
 from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url
 from .common.markup import error_location, short_class
 from .common.timeouts import cached
+from .jobs.filters import PERIODS
 
 #: The periods that the user can choose from.
-PERIODS: Final = {
-    "hour": (timedelta(hours=1), gettext_lazy("Last hour")),
-    "day": (timedelta(days=1), gettext_lazy("Last 24 hours")),
-    "week": (timedelta(days=7), gettext_lazy("Last 7 days")),
-    "month": (timedelta(days=30), gettext_lazy("Last 30 days")),
-}
+_PERIODS: Final = PERIODS | {"month": (timedelta(days=30), gettext_lazy("Last 30 days"))}
 
 _GROUPS_AT_MOST: Final = 100
 _LONGEST_MESSAGE: Final = 100
@@ -84,7 +80,7 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
             page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())
     chosen = request.GET.get("period", "day")
-    period, _ignored = PERIODS.get(chosen, PERIODS["day"])
+    period, _ignored = _PERIODS.get(chosen, _PERIODS["day"])
     job = request.GET.get("job") or None
     return page.render(
         request,
@@ -99,7 +95,7 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
                 title,
                 name == chosen,
             )
-            for name, (_, title) in PERIODS.items()
+            for name, (_, title) in _PERIODS.items()
         ],
         period=chosen,
         job=job,
@@ -109,17 +105,26 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 
 
 def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
-    """Return the error groups for the ``summarize_errors`` options, or None on a timeout."""
+    """Return the error groups for the ``read_error_groups`` options, or None on a timeout."""
     settings = get_settings()
     options["tenants"] = tenants_of(request.user)
 
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:
         connection = connections[settings.database]
-        groups = summarize_errors(connection, **options)
+        groups = read_error_groups(connection, **options)
         return groups, list_muted_errors(connection, release=settings.current_release)
 
     found = cached(request, read, "errors", options)
     return None if found is None else list(_rows_of(*found, request, options.get("first_within")))
+
+
+def read_recent_errors(request: HttpRequest, job: str | None = None) -> list[ErrorRow] | None:
+    """Return the main error groups of the last hour, for a section of another page."""
+    # Look back only a week for whether an error is new. Planning all partitions would be slow.
+    hour, week = timedelta(hours=1), timedelta(days=7)
+    return read_errors(
+        request, within=hour, dead_for=DEAD_WITHIN, first_within=week, job=job, bars=60, limit=5
+    )
 
 
 def _rows_of(

@@ -8,7 +8,6 @@ from django.contrib import admin
 from django.core.exceptions import PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse
-from django.urls import URLPattern
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
@@ -22,10 +21,7 @@ from .lazy import views
 class DatabaseStateAdmin(ReadOnlyAdmin):
     """The results of the maintenance process's last database check. There is no list or form."""
 
-    def get_urls(self) -> list[URLPattern]:
-        """Return the URL of the only page."""
-        name = f"{self._url_prefix}_changelist"
-        return [pattern for pattern in super().get_urls() if pattern.name == name]
+    django_pages = ("changelist",)
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None

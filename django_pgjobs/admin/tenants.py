@@ -14,7 +14,7 @@ from ..conf import get_settings
 from ..models import TenantConfig
 from ..store.shards.ids import list_held_tenants
 from .common.base import BIGINT, ConfigAdmin
-from .common.integer_field import IntegerField
+from .common.integer_field import IntegerField, count_field
 from .common.lists import ListPage
 from .lazy import views
 
@@ -22,19 +22,13 @@ from .lazy import views
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
     """Tenant settings, validated against the same ranges as the table's constraints."""
 
-    max_concurrent_jobs = IntegerField(
+    max_concurrent_jobs = count_field(
         label=gettext_lazy("Max concurrent jobs"),
         help_text=gettext_lazy("Leave empty for no cap."),
-        required=False,
-        min_value=0,
-        max_value=2**31 - 1,
     )
-    max_enqueue_per_minute = IntegerField(
+    max_enqueue_per_minute = count_field(
         label=gettext_lazy("Max enqueues per minute"),
         help_text=gettext_lazy("Leave empty for no limit. Only enforced if quotas are enabled."),
-        required=False,
-        min_value=0,
-        max_value=2**31 - 1,
     )
     quota_weight = IntegerField(
         label=gettext_lazy("Quota weight"),

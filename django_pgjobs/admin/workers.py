@@ -6,23 +6,23 @@ from typing import Any, ClassVar
 
 from django.contrib import admin, messages
 from django.db import models
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..administration.access.actors import may
 from ..models import JobWorker
 from ..shards import on_shard
-from .common.base import ReadOnlyAdmin
-from .common.lists import ListPage
+from .common.lists import ReadOnlyListPage
 from .lazy import views
 
 
 @admin.register(JobWorker)
-class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
+class JobWorkerAdmin(ReadOnlyListPage):
     """Running workers, and dead ones that the maintenance process has not removed yet."""
 
     list_template = "pgjobs/workers.html"
+    row_template = "pgjobs/worker.html"
     pages: ClassVar[Any] = {
         "drain": lambda: views.worker_pages.DRAIN.view,
         "run": lambda: views.worker_pages.RECOVER.view,
@@ -32,19 +32,8 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.worker_pages.read_list(self, request)
 
-    def change_view(
-        self,
-        request: HttpRequest,
-        object_id: str,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
-    ) -> HttpResponse:
-        """Show a worker, its slots and its running jobs."""
-
-        def read(worker: JobWorker) -> dict[str, Any]:
-            return views.worker_pages.read_worker(self, request, worker) | (extra_context or {})
-
-        return self.show_row(request, object_id, "pgjobs/worker.html", read)
+    def read_row(self, request: HttpRequest, row: JobWorker) -> dict[str, Any]:
+        return views.worker_pages.read_worker(self, request, row)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may drain, resume and recover workers."""

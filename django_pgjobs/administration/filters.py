@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Set
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Final, Protocol
+from typing import Final, TypeAlias
 
 from django.utils import timezone
 
@@ -28,24 +28,6 @@ EXAMINED_AT_MOST: Final = 10_000
 
 _BIGINT: Final = range(-(2**63), 2**63)
 _LONGEST_TEXT: Final = 255
-
-
-class JobFilter(Protocol):
-    """Selects jobs, in batches."""
-
-    def find(
-        self,
-        connection: Executor,
-        *,
-        after_id: int,
-        until_id: int,
-        tenants: frozenset[int] | None = None,
-    ) -> FoundJobs:
-        """Return the next batch of matches with ``after_id < id <= until_id``.
-
-        If ``tenants`` is given, only their jobs are returned, whatever the filter says.
-        """
-        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +145,11 @@ class UnsuccessfulFilter:
             fingerprint=self.fingerprint,
             **parameters_of(self, tenants),
         )
+
+
+#: Selects jobs in batches. ``find`` returns the next matches with ``after_id < id <= until_id``,
+#: and with ``tenants`` only their jobs, whatever the filter says.
+JobFilter: TypeAlias = ChosenJobs | UnfinishedFilter | UnsuccessfulFilter
 
 
 def search(

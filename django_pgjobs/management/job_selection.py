@@ -23,7 +23,6 @@ from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
 from ..administration.operations.selection import BATCH, find_batches
 from ..administration.throttle import throttled
-from ..conf import get_settings
 from ..models import ActiveJob
 from ..observability.database.schema import require_schema
 from ..states import FINAL
@@ -32,7 +31,6 @@ from ..terminal import note_progress
 from .arguments import add_ids_argument, add_job_filter_options, add_reason_option, check_period
 from .interaction import add_no_input_option, showing_progress, uninterrupted
 from .names import check_queues, find_unknown_ids, list_ids, refuse_unknown_ids, resolve_jobs
-from .output import add_json_option, write_result
 from .shard_command import ShardCommand
 from .shell_user import shell_user
 
@@ -68,7 +66,6 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             help="Hand the work to the maintenance process as a bulk action, and exit.",
         )
         add_no_input_option(parser)
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         has_filter = any(options[name] for name in self.filters)
@@ -86,7 +83,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         return self.divide_jobs(options) if options["id"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         self.actor = shell_user()
         self._warn_of_dependents(options)
         if options["id"]:
@@ -214,10 +211,6 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         total, listed = sum(totals.values()), ", ".join(map(str, entries))
         text = f"maintenance will {self.verb}: {total} (audit log entry {listed})"
         self.write({"matching": total, "entry": entries[0], "entries": entries}, [text], options)
-
-    def write(self, data: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
-        """Print ``lines``, or with ``--json`` print ``data``."""
-        write_result(self.stdout, data, lines, options)
 
     def summarize_skips(self, skips: list[tuple[JobId, str]]) -> dict[str, Any]:
         """Return the JSON keys for the jobs that a dry run would leave unchanged."""

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from argparse import ArgumentParser
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict
 from typing import Any, Final
 
 from django.core.management.base import OutputWrapper
@@ -14,11 +12,6 @@ from django.core.serializers.json import DjangoJSONEncoder
 
 #: Control characters, and those that break a line or change the direction of the text.
 _CONTROLS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
-
-
-def add_json_option(parser: ArgumentParser) -> None:
-    """Add ``--json``."""
-    parser.add_argument("--json", action="store_true", help="Print the result as JSON.")
 
 
 def as_json(data: Any) -> str:
@@ -36,17 +29,6 @@ def printable(value: object, *, keep: str = "\n\t") -> str:
 def one_line(value: object) -> str:
     """Like ``printable``, but also escape line breaks and tabs, which would split a row."""
     return printable(value, keep="")
-
-
-def write_result(
-    out: OutputWrapper, data: Any, lines: Iterable[str], options: dict[str, Any]
-) -> None:
-    """Print ``lines``, or with ``--json`` print ``data``: a dict, a list or a dataclass."""
-    if options["json"]:
-        out.write(as_json(data if isinstance(data, dict | list) else asdict(data)))
-        return
-    for line in lines:
-        out.write(one_line(line))
 
 
 def write_table(

@@ -9,12 +9,10 @@ from typing import Any, ClassVar
 from django.core.management.base import CommandError
 
 from ..administration.operations.reasons import check_reason
-from ..conf import get_settings
 from ..observability.database.schema import require_schema
 from .arguments import add_job_option, add_reason_option
 from .names import explain_queue, find_unknown_queues, resolve_jobs
 from .options import Many
-from .output import add_json_option, write_result
 from .shard_command import ShardCommand
 
 
@@ -33,7 +31,6 @@ class QueueCommand(ShardCommand):
         parser.add_argument("queue", action=Many, nargs="*", help="Queue names.")
         add_job_option(parser, "The jobs with these names, in any queue.")
         add_reason_option(parser)
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if not (options["queue"] or options["job"]):
@@ -45,7 +42,7 @@ class QueueCommand(ShardCommand):
         return options | {"job": resolve_jobs(options["job"], partial(self.note_unknown, options))}
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         outcomes = [(name, self.apply(name, options)) for name in options["queue"]]
         outcomes += [(name, self.apply_to_job(name, options)) for name in options["job"]]
         data = {
@@ -53,7 +50,7 @@ class QueueCommand(ShardCommand):
             "unchanged": [name for name, is_changed in outcomes if not is_changed],
         }
         words = {True: self.participle, False: self.unchanged}
-        write_result(self.stdout, data, (f"{name}: {words[c]}" for name, c in outcomes), options)
+        self.write(data, (f"{name}: {words[c]}" for name, c in outcomes), options)
 
     def note_unknown(self, options: dict[str, Any], message: str) -> None:
         """Warn of a name that nothing uses."""

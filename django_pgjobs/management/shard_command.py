@@ -6,8 +6,9 @@ import json
 import os
 import sys
 from argparse import ArgumentParser
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import asdict
 from io import StringIO
 from typing import Any, Final
 
@@ -80,6 +81,15 @@ class PrintingCommand(ParsingCommand):
 
     stealth_options = ("interactive",)
 
+    #: Whether to add the usual ``--json``.
+    has_json_option = True
+
+    def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
+        parser = super().create_parser(prog_name, subcommand, **kwargs)
+        if self.has_json_option:
+            parser.add_argument("--json", action="store_true", help="Print the result as JSON.")
+        return parser
+
     def run_from_argv(self, argv: list[str]) -> None:
         try:
             try:
@@ -103,6 +113,14 @@ class PrintingCommand(ParsingCommand):
         """Ask for confirmation, and raise CommandError unless it is given."""
         shard = chosen_shard.get() if get_settings().shards else None
         ask_to_confirm(f"{shard}: {question}" if shard else question)
+
+    def write(self, data: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
+        """Print ``lines``, or with ``--json`` print ``data``: a dict, a list or a dataclass."""
+        if options["json"]:
+            self.stdout.write(as_json(data if isinstance(data, dict | list) else asdict(data)))
+            return
+        for line in lines:
+            self.stdout.write(one_line(line))
 
     def warn(self, message: str) -> None:
         """Print a warning to stderr."""

@@ -5,18 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 from datetime import timedelta
-from typing import Final
 
 from django.db import connections
 
 from ..conf import get_settings
 from ..store.execute import Executor
-from ..store.monitoring.errors import ErrorGroup, count_failed_jobs, read_error_groups
-
-#: Each group's attempts are counted up to this number.
-_COUNT_AT_MOST: Final = 10_000
-
-_BARS: Final = 48
+from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
 
 def error_groups(
@@ -25,7 +19,7 @@ def error_groups(
     within: timedelta = timedelta(days=1),
     job: str | None = None,
     tenants: Collection[int] | None = None,
-    bars: int = _BARS,
+    bars: int = BARS,
     limit: int = 50,
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
@@ -46,7 +40,7 @@ def error_groups(
         first_within: how far back to search for a group's first attempt; at least ``within``.
     """
     connection = connection or connections[get_settings().database]
-    groups = summarize_errors(
+    groups = read_error_groups(
         connection,
         within=within,
         job=job,
@@ -56,37 +50,6 @@ def error_groups(
         dead_for=dead_for,
         first_within=first_within,
     )
-    counts = count_failed_jobs(
-        connection,
-        [group.fingerprint for group in groups],
-        within=within,
-        job_name=job,
-        tenants=tenants,
-        most=_COUNT_AT_MOST,
-    )
+    fingerprints = [group.fingerprint for group in groups]
+    counts = count_failed_jobs(connection, fingerprints, within=within, job=job, tenants=tenants)
     return [replace(group, jobs=jobs) for group, jobs in zip(groups, counts, strict=True)]
-
-
-def summarize_errors(
-    connection: Executor,
-    *,
-    within: timedelta,
-    job: str | None = None,
-    tenants: Collection[int] | None = None,
-    bars: int = _BARS,
-    limit: int,
-    dead_for: timedelta | None = None,
-    first_within: timedelta | None = None,
-) -> list[ErrorGroup]:
-    """Return ``error_groups`` for the admin, without the extra query that counts ``jobs``."""
-    return read_error_groups(
-        connection,
-        within=within,
-        job_name=job,
-        tenants=tenants,
-        most=_COUNT_AT_MOST,
-        bars=bars,
-        limit=limit,
-        dead_for=dead_for,
-        first_within=first_within and max(within, first_within),
-    )

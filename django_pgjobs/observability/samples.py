@@ -326,9 +326,7 @@ def _options(settings: PgJobsSettings) -> SessionOptions:
     )
 
 
-def samples_of_database(
-    state: DatabaseState | None,
-) -> Iterator[tuple[str, tuple[str, ...], float]]:
+def samples_of_database(state: DatabaseState | None) -> Iterator[Sample]:
     """Yield the metrics of vacuum, wraparound and replication, unless the check is stale."""
     if state is None or state.age > STALE_AFTER:
         return

@@ -8,7 +8,6 @@ from django.contrib import admin
 from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
-from django.urls import URLPattern
 
 from ...administration.access.tenants import tenants_of
 from ...models import AuditEntry
@@ -20,10 +19,7 @@ from ..lazy import views
 class AuditEntryAdmin(ReadOnlyAdmin):
     """Actions taken in the admin, by management commands and from Python, newest first."""
 
-    def get_urls(self) -> list[URLPattern]:
-        """Return the URLs of the log and of its entries."""
-        names = {f"{self._url_prefix}_{name}" for name in ("changelist", "change")}
-        return [pattern for pattern in super().get_urls() if pattern.name in names]
+    django_pages = ("changelist", "change")
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
         """Return the entries that concern only the user's tenants."""

@@ -9,7 +9,6 @@ from typing import Any, Final
 from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.db.models import Q
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
 from django.utils import timezone
@@ -20,14 +19,15 @@ from django.utils.translation import gettext_lazy
 from ...administration import bulk
 from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
-from ...conf import get_settings
+from ...administration.bulk.work import count_ends
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard
-from ...store.administer import Ends, count_redrive_outcomes
+from ...store.administer import Ends
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, id_in
+from ..jobs.filters import PERIODS
 from .labels import label_of, sentence_of
 
 #: Entries per page.
@@ -39,10 +39,7 @@ _CHOICES_FROM: Final = 1_000
 #: The most job ids that an entry's page shows.
 _IDS_SHOWN: Final = 100
 
-_PERIODS: Final = {
-    "day": (timedelta(days=1), gettext_lazy("Last 24 hours")),
-    "week": (timedelta(days=7), gettext_lazy("Last 7 days")),
-}
+_PERIODS: Final = {name: PERIODS[name] for name in ("day", "week")}
 
 _PACE: Final = {
     "rate": gettext_lazy("Jobs per second"),
@@ -213,11 +210,6 @@ def _older(request: HttpRequest, found: list[AuditEntry]) -> str:
 
 
 def _progress_of(action: BulkAct) -> Progress:
-    connection = connections[get_settings().database]
-    watched = action.watched
-    outcomes = (
-        count_redrive_outcomes(connection, watched, since=action.asked_at) if watched else Ends()
-    )
     left = action.total - action.done - action.skipped
     rate = action.rate if action.ended_at is None and left > 0 else None
-    return Progress(action, outcomes, timedelta(seconds=left / rate) if rate else None)
+    return Progress(action, count_ends(action), timedelta(seconds=left / rate) if rate else None)

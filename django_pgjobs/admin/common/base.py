@@ -201,13 +201,17 @@ class LinkedAdmin(GuardedAdmin):
     #: The extra pages by name, each with a function that returns its view. See ``admin.lazy``.
     pages: ClassVar[Mapping[str, Callable[[], View]]] = {}
 
+    #: Those of Django's own pages that exist, such as "changelist". Empty for all.
+    django_pages: ClassVar[tuple[str, ...]] = ()
+
     def get_urls(self) -> list[URLPattern]:
         """Return the URLs of the extra pages, followed by Django's."""
         own = [
             path(f"{name}/", self._guarded(find_view), name=f"{self._url_prefix}_{name}")
             for name, find_view in self.pages.items()
         ]
-        return [*own, *super().get_urls()]
+        names = {f"{self._url_prefix}_{name}" for name in self.django_pages}
+        return [*own, *(url for url in super().get_urls() if not names or url.name in names)]
 
     def render(
         self, request: HttpRequest, template: str, *, title: Any, **context: Any

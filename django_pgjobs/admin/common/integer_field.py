@@ -20,3 +20,10 @@ class IntegerField(forms.IntegerField):
             except ParseError as error:
                 raise forms.ValidationError(error.translated, code="invalid") from None
         return number
+
+
+def count_field(label: Any, help_text: Any) -> IntegerField:
+    """Return the field for an optional number of jobs, in the range of an integer column."""
+    return IntegerField(
+        label=label, help_text=help_text, required=False, min_value=0, max_value=2**31 - 1
+    )

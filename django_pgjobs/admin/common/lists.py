@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 from django.contrib import messages
@@ -13,7 +12,7 @@ from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 
 from ..lazy import views
-from .base import LinkedAdmin
+from .base import LinkedAdmin, ReadOnlyAdmin
 from .links import admin_url
 
 
@@ -40,14 +39,24 @@ class ListPage(LinkedAdmin):
         response: HttpResponse = self.render(request, self.list_template, **context)
         return response
 
-    def show_row(
+    def read(self, request: HttpRequest) -> dict[str, Any]:
+        """Return the template context."""
+        raise NotImplementedError
+
+
+class ReadOnlyListPage(ReadOnlyAdmin, ListPage):
+    """A list whose rows have pages that can't be edited."""
+
+    row_template: str
+
+    def change_view(
         self,
         request: HttpRequest,
         object_id: str,
-        template: str,
-        read: Callable[[Any], dict[str, Any]],
+        form_url: str = "",
+        extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
-        """Show a row that can't be edited. ``read`` returns its context, including the title."""
+        """Show a row."""
         if request.method == "POST" or not self.has_view_permission(request):
             raise PermissionDenied
         row = self.get_object(request, unquote(object_id))
@@ -59,8 +68,9 @@ class ListPage(LinkedAdmin):
             return HttpResponseRedirect(admin_url(request, self.opts.model_name))
         if not self.has_view_permission(request, row):
             raise PermissionDenied
-        return self.render(request, template, **read(row))
+        context = self.read_row(request, row) | (extra_context or {})
+        return self.render(request, self.row_template, **context)
 
-    def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return the template context."""
+    def read_row(self, request: HttpRequest, row: Any) -> dict[str, Any]:
+        """Return the template context of a row, including the title."""
         raise NotImplementedError

@@ -34,6 +34,7 @@ from ...administration.operations.selection import find_batches
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry
+from ...observability.database.findings import grouped
 from ...observability.durations import local_time
 from ...shards import ask_each, on_shard
 from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
@@ -236,7 +237,7 @@ def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> Job
 def _report_shards(request: HttpRequest, counts: dict[str, int], unreachable: list[str]) -> None:
     """Add messages with the number of jobs on each shard, and about shards that are down."""
     if get_settings().shards and counts:
-        parts = "; ".join(f"{alias}: {texts.format_count(jobs)}" for alias, jobs in counts.items())
+        parts = "; ".join(f"{alias}: {grouped(jobs)}" for alias, jobs in counts.items())
         messages.info(request, _("Matching jobs by shard: %(parts)s.") % {"parts": parts})
     for alias in unreachable:
         messages.warning(

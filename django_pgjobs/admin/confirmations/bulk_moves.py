@@ -18,6 +18,7 @@ from ...conf import get_settings
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import AuditEntry
+from ...observability.database.findings import grouped
 from ..common.base import LinkedAdmin
 from ..jobs.filters import suggested_queues
 from . import bulk_texts as texts
@@ -75,7 +76,7 @@ class _Move(BulkConfirmation):
             refused.update(entry.details.get("refused", {}))
         for reason, jobs in refused.items():
             text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
-            messages.warning(request, text % {"count": texts.format_count(jobs)} + " " + _(reason))
+            messages.warning(request, text % {"count": grouped(jobs)} + " " + _(reason))
         queue = form.cleaned_data["to_queue"]
         for text in warn_of_queue(queue, get_settings().database) if queue else ():
             messages.warning(request, text)

@@ -8,7 +8,6 @@ from typing import Final
 
 from django.db.models import Q, QuerySet
 from django.utils import timezone
-from django.utils.formats import number_format
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
@@ -17,6 +16,7 @@ from ...administration.bulk import Preview
 from ...administration.operations.forecasts import CANCELLED_AGAIN
 from ...conf import get_settings
 from ...models import CompletedJob, JobAttempt
+from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.obstacles import attempts_of
 from ...states import JobStatus
@@ -24,11 +24,6 @@ from ..overview.hosts import claiming_workers
 
 #: The cause of a failure this recent is probably not fixed yet.
 _RECENT: Final = timedelta(minutes=15)
-
-
-def format_count(count: int) -> str:
-    """Return a number with thousands separators."""
-    return number_format(count, force_grouping=True)
 
 
 def button_text(action: str, jobs: int) -> str:
@@ -40,7 +35,7 @@ def button_text(action: str, jobs: int) -> str:
         "move": ngettext("Move %(count)s job", "Move %(count)s jobs", jobs),
         "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),
     }
-    return labels[action] % {"count": format_count(jobs)}
+    return labels[action] % {"count": grouped(jobs)}
 
 
 def explain_cancel(seen: Preview) -> str:
@@ -139,4 +134,4 @@ def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
         sentences.append((jobs, text + " " + _(note)))
     if not seen.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
-    return " ".join(text % {"count": format_count(count)} for count, text in sentences if count)
+    return " ".join(text % {"count": grouped(count)} for count, text in sentences if count)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import timedelta
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -12,14 +11,11 @@ from django.utils.translation import gettext as _
 from ...administration import operations
 from ...administration.access.actors import User, may
 from ...models import Breaker
-from ...observability.status.health import DEAD_WITHIN
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
-from ..errors import ErrorRow, read_errors
+from ..errors import ErrorRow, read_recent_errors
 from .breakers import BreakerAdmin
 from .limit_pages import COUNT_AT_MOST, describe_breakers
-
-_HOUR: Final = timedelta(hours=1)
 
 #: The most job names whose errors a breaker's page reads.
 _NAMES_AT_MOST: Final = 5
@@ -87,15 +83,7 @@ def _read_errors(request: HttpRequest, job_names: Sequence[str]) -> list[ErrorRo
     """Return the errors of a breaker's first jobs in the last hour, or None on a timeout."""
     rows: list[ErrorRow] = []
     for name in job_names[:_NAMES_AT_MOST]:
-        found = read_errors(
-            request,
-            within=_HOUR,
-            dead_for=DEAD_WITHIN,
-            first_within=timedelta(days=7),
-            job=name,
-            bars=60,
-            limit=5,
-        )
+        found = read_recent_errors(request, name)
         if found is None:
             return None
         rows += found

@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from django.contrib import admin, messages
 from django.db import models
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
@@ -14,17 +14,17 @@ from ...administration.access.actors import may
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
 from ...shards import on_shard
-from ..common.base import ReadOnlyAdmin
-from ..common.lists import ListPage
+from ..common.lists import ReadOnlyListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views
 
 
 @admin.register(Breaker)
-class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
+class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
     """The circuit breakers that jobs declare, with their state and the reason for it."""
 
     list_template = "pgjobs/limits.html"
+    row_template = "pgjobs/breaker.html"
     pages: ClassVar[Any] = {
         "open": lambda: views.breaker_pages.OPEN.view,
         "close": lambda: views.breaker_pages.CLOSE.view,
@@ -43,19 +43,8 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.limit_pages.read_gates(self, request)
 
-    def change_view(
-        self,
-        request: HttpRequest,
-        object_id: str,
-        form_url: str = "",
-        extra_context: dict[str, Any] | None = None,
-    ) -> HttpResponse:
-        """Show a breaker's state and buttons, and the recent errors of its jobs."""
-
-        def read(breaker: Breaker) -> dict[str, Any]:
-            return views.breaker_pages.read_breaker(self, request, breaker) | (extra_context or {})
-
-        return self.show_row(request, object_id, "pgjobs/breaker.html", read)
+    def read_row(self, request: HttpRequest, row: Breaker) -> dict[str, Any]:
+        return views.breaker_pages.read_breaker(self, request, row)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may open, close and probe breakers."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin
@@ -12,29 +12,18 @@ from django.utils.translation import gettext_lazy
 from ...models import Limit
 from ...shards import on_shard
 from ..common.base import ConfigAdmin, reason_field
-from ..common.integer_field import IntegerField
+from ..common.integer_field import count_field
 from ..common.lists import ListPage
 from ..lazy import views
 
-if TYPE_CHECKING:
-    from django.utils.functional import _StrOrPromise
-
-
-def _override(label: _StrOrPromise) -> IntegerField:
-    return IntegerField(
-        label=label,
-        help_text=gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs."),
-        required=False,
-        min_value=0,
-        max_value=2**31 - 1,
-    )
+_HELP: Final = gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs.")
 
 
 class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
     """Overrides the values that the code declares for a limit."""
 
-    at_a_time_override = _override(gettext_lazy("Concurrency override"))
-    per_period_override = _override(gettext_lazy("Per-period override"))
+    at_a_time_override = count_field(gettext_lazy("Concurrency override"), _HELP)
+    per_period_override = count_field(gettext_lazy("Per-period override"), _HELP)
     reason = reason_field(required=False)
 
     class Meta:

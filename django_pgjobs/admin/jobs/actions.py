@@ -176,7 +176,7 @@ def actions_for_job(
         if action.is_for_steps or (action is CLONE and task_id_of(job.meta)):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
-        if is_suspended and action.run in {_run_now, _reschedule}:
+        if is_suspended and action.run is _reschedule:
             continue
         if (
             job.status in action.statuses
@@ -201,18 +201,12 @@ def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
     return Result(_("The job was redriven.") if done.redriven else "", job.pk)
 
 
-def _run_now(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = reschedule(user, [job.pk], **data)
-    if done.expiring:
-        raise OperationError(_("The job expires before that time."))
-    return Result(_("The job is now due to run.") if done.rescheduled else "", job.pk)
-
-
 def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     done = reschedule(user, [job.pk], **data)
     if done.expiring:
         raise OperationError(_("The job expires before that time."))
-    return Result(_("The job was rescheduled.") if done.rescheduled else "", job.pk)
+    text = _("The job was rescheduled.") if "at" in data else _("The job is now due to run.")
+    return Result(text if done.rescheduled else "", job.pk)
 
 
 def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
@@ -265,7 +259,7 @@ RUN: Final[JobAction] = JobAction(
     label=gettext_lazy("Run now"),
     permission=RESCHEDULE_JOB,
     statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
-    run=_run_now,
+    run=_reschedule,
     is_asking=False,
 )
 INSPECT: Final[JobAction] = JobAction(

@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from typing import Any, Final
 
-from django.utils.formats import number_format
 from django.utils.html import format_html
 from django.utils.safestring import SafeString
 from django.utils.translation import gettext as _
@@ -24,6 +23,7 @@ from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
 from ...states import JobStatus
@@ -98,9 +98,9 @@ def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
     progress = progress_of(job.progress)
     if progress is None:
         return ""
-    count = number_format(progress.current, force_grouping=True)
+    count = grouped(progress.current)
     if progress.total is not None:
-        total = number_format(progress.total, force_grouping=True)
+        total = grouped(progress.total)
         count = _("%(count)s of %(total)s") % {"count": count, "total": total}
     if progress.percent is not None:
         count = _("%(percent)d%%, %(count)s") % {"percent": progress.percent, "count": count}

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from django.db import models
-from django.utils.formats import number_format
+
+from ...observability.database.findings import grouped
 
 #: The number at which the count of one state stops.
 COUNTED_AT_MOST: Final = 10_000
@@ -24,7 +25,7 @@ class Count:
     is_cut: bool = False
 
     def __str__(self) -> str:
-        text = number_format(self.jobs, force_grouping=True)
+        text = grouped(self.jobs)
         return f"{text}+" if self.is_cut else text
 
 

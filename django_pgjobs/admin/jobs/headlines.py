@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
@@ -16,6 +15,7 @@ from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.steps import JobStep
+from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_deadline, describe_wait
 from ...states import JobStatus
@@ -159,7 +159,7 @@ def _usually(usual: UsualTime | None) -> list[str]:
     return [
         _("The last %(jobs)s jobs with this name: median %(median)s, longest %(longest)s.")
         % {
-            "jobs": number_format(usual.jobs, force_grouping=True),
+            "jobs": grouped(usual.jobs),
             "median": duration(usual.median),
             "longest": duration(usual.longest),
         }

@@ -30,29 +30,14 @@ from ...observability.status.problems import Problem, Subject
 from ...states import EXPIRED, JobStatus
 from ..common.links import admin_url
 
-#: The permission needed to see problems about each subject. Other subjects need none.
-_PERMISSIONS: Final[Mapping[Subject, str]] = {
-    Subject.PAUSED_QUEUE: "django_pgjobs.view_activejob",
-    Subject.QUEUE: "django_pgjobs.view_activejob",
-    Subject.JOB: "django_pgjobs.view_activejob",
-    Subject.DEAD_JOBS: "django_pgjobs.view_completedjob",
-    Subject.OPEN_BREAKER: "django_pgjobs.view_breaker",
-    Subject.BREAKER: "django_pgjobs.view_breaker",
-    Subject.WORKER: "django_pgjobs.view_jobworker",
-    Subject.DRAINS: "django_pgjobs.view_activejob",
-    Subject.PENDING_JOBS: "django_pgjobs.view_activejob",
-    Subject.SCHEDULE: "django_pgjobs.view_cronschedule",
-    Subject.DATABASE: "django_pgjobs.view_databasestate",
-    Subject.TENANT_MOVE: "django_pgjobs.view_databasestate",
-    Subject.UNSERVED_QUEUE: "django_pgjobs.view_activejob",
-    Subject.RUNNING_JOB: "django_pgjobs.view_activejob",
-    Subject.BLOCKING_JOB: "django_pgjobs.view_activejob",
-    Subject.FAILING_JOBS: "django_pgjobs.view_activejob",
-    Subject.PAUSED_JOB: "django_pgjobs.view_activejob",
-    Subject.LIMIT: "django_pgjobs.view_activejob",
-    Subject.EXPIRED_JOBS: "django_pgjobs.view_completedjob",
-    Subject.CANCELLED_JOB: "django_pgjobs.view_completedjob",
-    Subject.AWAITED_MESSAGE: "django_pgjobs.view_activejob",
+#: To see a problem, a user must be allowed to view this model, or else that of its page, if any.
+_GUARDS: Final[Mapping[Subject, str]] = {
+    Subject.PAUSED_QUEUE: "activejob",
+    Subject.QUEUE: "activejob",
+    Subject.UNSERVED_QUEUE: "activejob",
+    Subject.DRAINS: "activejob",
+    Subject.LIMIT: "activejob",
+    Subject.TENANT_MOVE: "databasestate",
 }
 
 #: The page that shows each subject: the button's label, the model and the page name.
@@ -101,8 +86,9 @@ class Fix:
 
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
     """Return whether the user may see a problem."""
-    permission = _PERMISSIONS.get(problem.subject)
-    return permission is None or may(request.user, permission)
+    page = _PAGES.get(problem.subject)
+    model = _GUARDS.get(problem.subject, page and page[1])
+    return model is None or may(request.user, f"django_pgjobs.view_{model}")
 
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:

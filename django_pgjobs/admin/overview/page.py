@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from datetime import timedelta
-from typing import Any, Final
+from typing import Any
 
 from django.db import connections
 from django.http import HttpRequest
-from django.utils.formats import number_format
 from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
 
@@ -17,10 +15,10 @@ from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_settings
+from ...observability.database.findings import grouped
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
 from ...observability.status.health import (
-    DEAD_WITHIN,
     Symptoms,
     read_problems_of_tenants,
     read_symptoms,
@@ -31,18 +29,13 @@ from ...store.maintenance.database_state import ServerState, inspect_server
 from ..common.base import may_see_payloads
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
 from ..common.timeouts import cached, with_timeout
-from ..errors import read_errors
+from ..errors import read_recent_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules
 
 Shown = tuple[Problem, Fix | None]
-
-_HOUR: Final = timedelta(hours=1)
-#: How far back to check whether an error is new. Planning all partitions would be slow.
-_WEEK: Final = timedelta(days=7)
-_ERRORS_AT_MOST: Final = 5
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
@@ -151,16 +144,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
-        "errors": read_errors(
-            request,
-            within=_HOUR,
-            dead_for=DEAD_WITHIN,
-            first_within=_WEEK,
-            bars=60,
-            limit=_ERRORS_AT_MOST,
-        )
-        if sees["errors"]
-        else None,
+        "errors": read_recent_errors(request) if sees["errors"] else None,
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,
         "schedules": with_timeout(lambda: read_next_schedules(user))
         if sees["schedules"]
@@ -200,4 +184,4 @@ def _summary(figures: QueueFigures) -> str:
         "%(count)s jobs completed in the last hour.",
         completed,
     )
-    return text % {"count": number_format(completed, force_grouping=True)}
+    return text % {"count": grouped(completed)}

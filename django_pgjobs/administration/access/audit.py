@@ -6,9 +6,8 @@ import socket
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from ...conf import get_settings
 from ...models import AuditEntry
 from .actors import Actor, name_of
 from .system_actors import SystemActor
@@ -17,6 +16,14 @@ from .system_actors import SystemActor
 _MAX_IDS: Final = 1_000
 
 _origin: Final[ContextVar[str]] = ContextVar("pgjobs_origin", default="")
+
+
+class _Job(Protocol):
+    @property
+    def id(self) -> int: ...
+
+    @property
+    def tenant_id(self) -> int: ...
 
 
 @contextmanager
@@ -53,7 +60,7 @@ def record(
         details: any other data to store, as JSON.
     """
     kept = {} if ids is None else {"ids": list(ids[:_MAX_IDS])}
-    entry: AuditEntry = AuditEntry.objects.using(get_settings().database).create(
+    entry: AuditEntry = AuditEntry.objects.create(
         actor=name_of(actor),
         origin=_origin.get() or socket.gethostname(),
         act=act,
@@ -65,3 +72,10 @@ def record(
         part_of=actor.entry_id if isinstance(actor, SystemActor) else None,
     )
     return entry
+
+
+def record_jobs(actor: Actor, act: str, jobs: Sequence[_Job], reason: str, **details: Any) -> None:
+    """Like ``record``, for the jobs that a statement has changed. Without any, write nothing."""
+    if jobs:
+        ids, tenants = [job.id for job in jobs], {job.tenant_id for job in jobs}
+        record(actor, act, ids=ids, tenants=tenants, reason=reason, details=details)

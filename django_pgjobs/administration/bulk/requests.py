@@ -81,7 +81,7 @@ def ask(
             reason=reason,
             details={"options": dict(options or {}), "pace": asdict(pace), "request": request_id},
         )
-        row: BulkAct = BulkAct.objects.using(connection().alias).create(
+        row: BulkAct = BulkAct.objects.create(
             id=entry.pk,
             act=act,
             asked_by=name_of(actor),

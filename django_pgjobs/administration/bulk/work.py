@@ -32,16 +32,19 @@ def work_on(act_id: int) -> int:
         act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
             return 0
-        ends = (
-            count_redrive_outcomes(connection(), act.watched, since=act.asked_at)
-            if act.watched
-            else Ends()
-        )
+        ends = count_ends(act)
         pace = Pace(rate=act.rate, trial=act.trial, tolerance=act.tolerance)
         batch = next_batch(pace, ends, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:
             acts.filter(pk=act_id).update(ended_at=Now(), stopped=batch.stopped)
         return _process(act, batch, now=act.now) if batch.size else 0
+
+
+def count_ends(act: BulkAct) -> Ends:
+    """Return the outcomes of the jobs that a bulk action has redriven most recently."""
+    if not act.watched:
+        return Ends()
+    return count_redrive_outcomes(connection(), act.watched, since=act.asked_at)
 
 
 def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
@@ -58,7 +61,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     done = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
     is_cut = len(ids) < len(found.ids)
     has_more = is_cut or found.examined >= EXAMINED_AT_MOST
-    BulkAct.objects.using(connection().alias).filter(pk=act.pk).update(
+    BulkAct.objects.filter(pk=act.pk).update(
         after_id=ids[-1] if is_cut else found.last_id or act.until_id,
         done=act.done + len(done),
         skipped=act.skipped + len(ids) - len(done),

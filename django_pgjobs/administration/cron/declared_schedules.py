@@ -7,7 +7,7 @@ may be running without the project's code, or with an older release.
 from __future__ import annotations
 
 import sys
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from typing import Any
 
 from django.conf import settings as django_settings
@@ -50,9 +50,7 @@ class Changes:
     kept: list[str] = field(default_factory=list)
 
     def __bool__(self) -> bool:
-        return any(
-            (self.created, self.changed, self.restored, self.removed, self.taken, self.kept)
-        )
+        return any(astuple(self))
 
     def __str__(self) -> str:
         parts = [

@@ -27,7 +27,6 @@ def open_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
         PermissionRequired: the actor may not manage breakers.
         OperationError: no job declares this breaker, or the reason is invalid.
     """
-    require(actor, MANAGE_BREAKER)
     _change_breaker(actor, name, "open", reason)
 
 
@@ -39,7 +38,6 @@ def close_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
         PermissionRequired: the actor may not manage breakers.
         OperationError: no job declares this breaker, or the reason is invalid.
     """
-    require(actor, MANAGE_BREAKER)
     _change_breaker(actor, name, "closed", reason)
 
 
@@ -69,6 +67,7 @@ def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
 
 
 def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
+    require(actor, MANAGE_BREAKER)
     reason = as_reason(reason)
     text = attribution("Opened" if state == "open" else "Closed", actor, reason)
     # The breaker may have no row yet if no worker has declared it. Only workers remove jobs from

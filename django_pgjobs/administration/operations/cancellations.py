@@ -17,7 +17,7 @@ from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
 from ..access.actors import Actor, require
-from ..access.audit import record
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter
 from .reasons import as_reason, attribution
@@ -105,14 +105,7 @@ def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[Canc
         if others := sorted(set(ids) - {job.id for job in found}):
             superseded, _ = cancel_superseded(connection(), others)
             found += superseded + keep_cancelled(connection(), others, reason=text)
-        if found:
-            record(
-                actor,
-                "cancel jobs",
-                ids=[job.id for job in found],
-                tenants={job.tenant_id for job in found},
-                reason=reason,
-            )
+        record_jobs(actor, "cancel jobs", found, reason)
     return found
 
 

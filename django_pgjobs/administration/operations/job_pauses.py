@@ -54,9 +54,8 @@ def pause_job(
         "pause_reason": reason,
         "paused_until": until,
     }
-    pauses = JobPause.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
-        _, is_new = pauses.get_or_create(job_name=names[0], defaults=values)
+        _, is_new = JobPause.objects.get_or_create(job_name=names[0], defaults=values)
         if is_new:
             details = {} if until is None else {"until": until.isoformat()}
             record(actor, "pause job", names[0], reason=reason, details=details)
@@ -79,7 +78,7 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
         pauses = [
             one.job_name for one in read_job_pauses(connection()) if {*one.job_names} & {*names}
         ]
-        deleted, _ = JobPause.objects.using(connection().alias).filter(pk__in=pauses).delete()
+        deleted, _ = JobPause.objects.filter(pk__in=pauses).delete()
         if not deleted:
             return False
         queues = release_resumed_jobs(connection(), limit=_UNBLOCKED_AT_ONCE)

@@ -30,11 +30,12 @@ def mute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     check_reason(reason)
     settings = get_settings()
     with transaction.atomic(using=settings.database):
+        release = settings.current_release
         mute_error(
-            connections[settings.database],
+            connections[get_settings().database],
             fingerprint,
             muted_by=name_of(actor),
-            release=settings.current_release,
+            release=release,
         )
         record(actor, "mute error", fingerprint, reason=reason)
 

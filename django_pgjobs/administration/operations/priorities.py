@@ -13,7 +13,7 @@ from ...parsing import plain
 from ...store.administer import AffectedJob, prioritize_jobs
 from ...store.execute import JobId
 from ..access.actors import Actor, require
-from ..access.audit import record
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
@@ -63,13 +63,5 @@ def _prioritize(actor: Actor, ids: list[JobId], priority: int, reason: str) -> l
     """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = prioritize_jobs(connection(), ids, priority=priority)
-        if found:
-            record(
-                actor,
-                "change priority",
-                ids=[job.id for job in found],
-                tenants={job.tenant_id for job in found},
-                reason=reason,
-                details={"priority": priority},
-            )
+        record_jobs(actor, "change priority", found, reason, priority=priority)
     return found

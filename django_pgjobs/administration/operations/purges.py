@@ -12,7 +12,7 @@ from ...producer.unblocking import cancel_superseded
 from ...store.administer import AffectedJob, purge_jobs
 from ...store.execute import JobId
 from ..access.actors import Actor, require
-from ..access.audit import record
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from ..filters import JobFilter
 from .reasons import check_reason
@@ -72,12 +72,5 @@ def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     with transaction.atomic(using=connection().alias):
         cancel_superseded(connection(), ids)
         found = purge_jobs(connection(), ids)
-        if found:
-            record(
-                actor,
-                "purge jobs",
-                ids=[job.id for job in found],
-                tenants={job.tenant_id for job in found},
-                reason=reason,
-            )
+        record_jobs(actor, "purge jobs", found, reason)
     return found

@@ -50,12 +50,11 @@ def pause(
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
     check_until(until)
-    queues = QueueConfig.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
-        queue, _ = queues.select_for_update().get_or_create(queue_name=queue_name)
+        queue, _ = QueueConfig.objects.select_for_update().get_or_create(queue_name=queue_name)
         if queue.paused:
             return False
-        queues.filter(pk=queue_name).update(
+        QueueConfig.objects.filter(pk=queue_name).update(
             paused=True,
             paused_at=Now(),
             paused_by=name_of(actor),
@@ -77,7 +76,7 @@ def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
     """
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
-    paused = QueueConfig.objects.using(connection().alias).filter(pk=queue_name, paused=True)
+    paused = QueueConfig.objects.filter(pk=queue_name, paused=True)
     with transaction.atomic(using=connection().alias):
         if not paused.update(
             paused=False, paused_at=None, paused_by="", pause_reason="", paused_until=None
@@ -108,9 +107,8 @@ def configure_queue(
     require(actor, CHANGE_QUEUE)
     _check(queue_name, reason)
     values = {name: _read_duration(name, value) for name, value in durations.items()}
-    queues = QueueConfig.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
-        queues.update_or_create(queue_name=queue_name, defaults=values)
+        QueueConfig.objects.update_or_create(queue_name=queue_name, defaults=values)
         written = {name: value and str(value) for name, value in values.items()}
         record(actor, action, queue_name, reason=reason, details=written)
 

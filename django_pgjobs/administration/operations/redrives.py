@@ -27,7 +27,7 @@ from ...store.gates.dependencies import (
     lock_fallbacks,
 )
 from ..access.actors import Actor, require
-from ..access.audit import record
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnsuccessfulFilter
 from ..throttle import throttled
@@ -45,7 +45,7 @@ _LOCK_TIMEOUT: Final = "250ms"
 
 
 @dataclass(frozen=True, slots=True, init=False)
-class Redrive(IterableResult):
+class Redrive(Result, IterableResult):
     """The result of redriving jobs, as lists of job ids.
 
     Attributes:
@@ -92,12 +92,8 @@ class Redrive(IterableResult):
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
         """Combine the results of several batches."""
-        total = cls([], [], [], [])
-        for part in parts:
-            total.redriven.extend(part.redriven)
-            total.dependents.extend(part.dependents)
-            total.conflicting.extend(part.conflicting)
-            total.skipped.extend(part.skipped)
+        # A dataclass with slots is a new class, which a bare super() doesn't know.
+        total = super(Redrive, cls).sum(parts)
         # A dependent that came back with its parent is found unfinished by a later batch.
         returned = {*total.redriven, *total.dependents}
         total.skipped[:] = [job_id for job_id in total.skipped if job_id not in returned]
@@ -135,9 +131,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         gates += hold_dependents(connection(), returned) + hold_jobs(connection(), returned)
         unblock_after_commit(gates)
         wake_queues(connection(), Counter(job.queue_name for job in redriven))
-        if returned:
-            tenants = {job.tenant_id for job in redriven + dependents}
-            record(actor, "redrive jobs", ids=returned, tenants=tenants, reason=reason)
+        record_jobs(actor, "redrive jobs", redriven + dependents, reason)
     conflicting += [job.id for job in found if not job.is_redriven]
     answered = {*returned, *conflicting}
     return Redrive(

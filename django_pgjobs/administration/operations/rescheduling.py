@@ -19,7 +19,7 @@ from ...producer.waking import wake_queues
 from ...store.administer import RescheduledJob, reschedule_jobs
 from ...store.execute import JobId
 from ..access.actors import Actor, require
-from ..access.audit import record
+from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .results import Result
@@ -91,23 +91,12 @@ def _reschedule(
     with transaction.atomic(using=alias):
         found = reschedule_jobs(connection, ids, at=at, delay=delay)
         moved = [job for job in found if job.is_rescheduled]
-        if moved:
-            record(
-                actor,
-                "reschedule jobs",
-                ids=[job.id for job in moved],
-                tenants={job.tenant_id for job in moved},
-                reason=reason,
-                details=_time(at, delay),
-            )
+        time = {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
+        record_jobs(actor, "reschedule jobs", moved, reason, **time)
         pending = Counter(job.queue_name for job in found if job.queue_name is not None)
         wake_queues(connection, pending)
         unblock_after_commit(job.gate for job in found if job.gate is not None)
     return found
-
-
-def _time(at: datetime | None, delay: timedelta | None) -> dict[str, str]:
-    return {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
 
 
 def _options(at: datetime | str | None, delay: Duration | None) -> EnqueueOptions:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from django.conf import settings as django_settings
-from django.db import connections, models, transaction
+from django.db import connections, transaction
 from django.db.models.functions import Now
 
 from ...conf import get_settings
@@ -64,8 +64,8 @@ def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
-        _rows().filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
-        record(actor, "pause schedule", schedule.name, tenants=[schedule.tenant_id], reason=reason)
+        CronSchedule.objects.filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
+        _record(actor, "pause schedule", schedule, reason)
     return True
 
 
@@ -81,10 +81,8 @@ def resume_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool
     with _locked(actor, schedule_id) as schedule:
         if schedule.enabled:
             return False
-        _rows().filter(pk=schedule_id).update(enabled=True, **restart())
-        record(
-            actor, "resume schedule", schedule.name, tenants=[schedule.tenant_id], reason=reason
-        )
+        CronSchedule.objects.filter(pk=schedule_id).update(enabled=True, **restart())
+        _record(actor, "resume schedule", schedule, reason)
     return True
 
 
@@ -104,7 +102,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
     conf = get_settings()
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
     with _locked(actor, schedule_id) as schedule:
-        connection, last = connections[_alias()], schedule.last_job_id
+        connection, last = connections[get_settings().database], schedule.last_job_id
         if (
             last is not None
             and schedule.overlap != Overlap.ALLOW
@@ -139,16 +137,11 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
                 f"{schedule.job_name} is unique, and another transaction is enqueueing it right "
                 "now. Try again."
             ) from None
-        _rows().filter(pk=schedule_id).update(last_job_id=fired.job_id, last_run_at=Now())
-        wake_queues(connection, {fired.queue_name: 1})
-        record(
-            actor,
-            "run schedule",
-            schedule.name,
-            ids=[fired.job_id],
-            tenants=[schedule.tenant_id],
-            reason=reason,
+        CronSchedule.objects.filter(pk=schedule_id).update(
+            last_job_id=fired.job_id, last_run_at=Now()
         )
+        wake_queues(connection, {fired.queue_name: 1})
+        _record(actor, "run schedule", schedule, reason, ids=[fired.job_id])
     return fired.job_id
 
 
@@ -201,11 +194,13 @@ def put_schedule(
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
         on_shard(route_schedule(schedule.name, *route)),
-        transaction.atomic(using=_alias()),
-        bound_on_server(connections[_alias()]),
+        transaction.atomic(using=get_settings().database),
+        bound_on_server(connections[get_settings().database]),
     ):
-        row, is_new = _rows().select_for_update().get_or_create(**key, defaults=written)
-        if is_new and _alias() != shard_of_schedule(*route):
+        row, is_new = CronSchedule.objects.select_for_update().get_or_create(
+            **key, defaults=written
+        )
+        if is_new and get_settings().database != shard_of_schedule(*route):
             raise OperationError(f"Schedule {name!r} was just moved to another shard. Try again.")
         if row.owner:
             raise OperationError(
@@ -214,34 +209,26 @@ def put_schedule(
         changed = changed_columns(row, columns)
         if not is_new and changed:
             again = restart() if changed & TIMING else {"next_run_at": None}
-            _rows().filter(pk=row.pk).update(**written, **again)
-            row.refresh_from_db(using=_alias())
+            CronSchedule.objects.filter(pk=row.pk).update(**written, **again)
+            row.refresh_from_db(using=get_settings().database)
         if is_new or changed:
-            record(
-                actor,
-                "write schedule",
-                name,
-                tenants=[row.tenant_id],
-                reason=reason,
-                details={"changed": sorted(changed)},
-            )
+            _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
     return row
 
 
 @contextmanager
 def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
     """Yield a schedule, locked in a transaction on its shard."""
-    with on_shard(shard_of_row(CronSchedule, schedule_id)), transaction.atomic(using=_alias()):
-        rows = within(_rows(), tenants_of(actor))
+    with (
+        on_shard(shard_of_row(CronSchedule, schedule_id)),
+        transaction.atomic(using=get_settings().database),
+    ):
+        rows = within(CronSchedule.objects.all(), tenants_of(actor))
         row = rows.select_for_update().filter(pk=schedule_id).first()
         if row is None:
             raise ScheduleNotFound(f"Schedule {schedule_id!r} doesn't exist.")
         yield row
 
 
-def _rows() -> models.QuerySet[CronSchedule]:
-    return CronSchedule.objects.using(_alias())
-
-
-def _alias() -> str:
-    return get_settings().database
+def _record(actor: Actor, act: str, schedule: CronSchedule, reason: str, **more: Any) -> None:
+    record(actor, act, schedule.name, tenants=[schedule.tenant_id], reason=reason, **more)

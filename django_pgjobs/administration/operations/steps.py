@@ -15,7 +15,7 @@ from ...store.execute import JobId
 from ...store.steps import find_recipient, rewind_steps
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import tenants_of
+from ..access.tenants import is_own
 from .reasons import check_reason
 from .redrives import REDRIVE_JOB, Redrive, redrive
 from .selection import connection, wanted_ids
@@ -48,10 +48,9 @@ def send_message(
 
 
 def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> bool | None:
-    tenants = tenants_of(actor)
     with transaction.atomic(using=connection().alias):
         job = find_recipient(connection(), job_id)
-        if job is None or not (tenants is None or job.tenant_id in tenants):
+        if job is None or not is_own(actor, job.tenant_id):
             return None
         if is_accepted := write_message(job_id, name, text):
             record(

@@ -16,7 +16,6 @@ from django.template.defaultfilters import filesizeformat
 
 from ...conf import get_settings
 from ..arguments import above_zero, byte_size, in_seconds, zero_or_more
-from ..output import add_json_option, write_result
 from ..shard_command import PrintingCommand
 
 
@@ -102,12 +101,11 @@ class Command(PrintingCommand):
             parser.add_argument(
                 flag, type=kind, default=default, help=f"{text}. Defaults to {default:g}."
             )
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         load = {name: options[name] for name in ("rate", "seconds", "size", "retries")}
         needed = estimate(**load)
-        write_result(self.stdout, needed, _lines_of(needed), options)
+        self.write(needed, _lines_of(needed), options)
 
 
 def _lines_of(needed: Estimate) -> Iterator[str]:

@@ -12,7 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
 
 from ...conf import get_settings
-from ..output import add_json_option, as_json, one_line, write_table
+from ..output import as_json, one_line, write_table
 from ..shard_command import PrintingCommand
 
 if TYPE_CHECKING:
@@ -31,7 +31,6 @@ class Command(PrintingCommand):
             help="The Celery app, as for the celery command. Defaults to PGJOBS['CELERY_APP'], "
             "or else to the app that the project imports.",
         )
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if find_spec("celery") is None:

@@ -26,7 +26,6 @@ from ...store.maintenance.database_state import (
 )
 from ...suggestions import suggest
 from ..options import Many
-from ..output import add_json_option
 from ..shard_command import ShardCommand
 
 #: Exit codes.
@@ -41,7 +40,6 @@ class Command(ShardCommand):
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        add_json_option(parser)
         parser.add_argument(
             "--skip",
             action=Many,

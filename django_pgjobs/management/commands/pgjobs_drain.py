@@ -20,7 +20,7 @@ from ...terminal import note_progress
 from ..arguments import add_reason_option
 from ..interaction import showing_progress
 from ..options import Many
-from ..output import add_json_option, as_json
+from ..output import as_json
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
@@ -46,7 +46,6 @@ class Command(ShardCommand):
         parser.add_argument("--undo", action="store_true", help="Let them claim jobs again.")
         parser.add_argument("--wait", action="store_true", help="Wait until they are all idle.")
         add_reason_option(parser)
-        add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return self.divide_names(options, "worker", self._find)
@@ -54,7 +53,7 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         if options["undo"] and options["wait"]:
             raise CommandError("--wait can't be combined with --undo.")
-        require_schema(get_settings().database)
+        require_schema()
         ids = [worker_id for name in options["worker"] for worker_id in self._find(name)]
         state = "claiming" if options["undo"] else "draining"
         done: dict[str, list[str]] = {state: [], "ended": []}

@@ -12,7 +12,6 @@ from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
 from ...observability.database.schema import require_schema
 from ..interaction import showing_progress
-from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand
 
 
@@ -24,7 +23,6 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--new-key", action="store_true", help="Print a new key and exit.")
-        add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return {} if options["new_key"] else super().divide(options)
@@ -41,7 +39,7 @@ class Command(ShardCommand):
         require_schema(settings.database)
         with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
             done = reencrypt()
-        write_result(self.stdout, done, [f"re-encrypted: {done.changed}"], options)
+        self.write(done, [f"re-encrypted: {done.changed}"], options)
         for problem in done.lost_files:
             self.warn(f"{problem} If you restore it, run this command again with the old key.")
         if done.unreadable:

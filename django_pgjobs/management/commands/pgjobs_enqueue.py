@@ -22,7 +22,6 @@ from ...parsing import ParseError, short_repr
 from ..arguments import add_reason_option, future, integer, tenant
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
-from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 from ..shell_user import shell_user
 
@@ -59,7 +58,6 @@ class Command(DatabaseCommand):
         )
         parser.add_argument("--tag", action=Many, dest="tags", metavar="TAG", help="Add a tag.")
         add_reason_option(parser)
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         definition = load_job(resolve_job(options["job"]))
@@ -76,7 +74,7 @@ class Command(DatabaseCommand):
         )
         line = f"enqueued: {made.id}" if made.created else f"already enqueued: {made.id}"
         data = {"id": made.id, "job": definition.name, "created": made.created}
-        write_result(self.stdout, data, [line], options)
+        self.write(data, [line], options)
         if made.created and options["verbosity"]:
             is_private = "-" in options["arguments"]
             note = describe_input(definition, arguments, options["at"], is_private=is_private)

@@ -13,7 +13,6 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 
 from ...administration.operations.erasure import Erasure, Person, count, erase
-from ...conf import get_settings
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.database.schema import require_schema
@@ -21,7 +20,6 @@ from ...parsing import parse_list
 from ...suggestions import nearest
 from ..interaction import add_no_input_option, showing_progress
 from ..options import Many
-from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
@@ -64,7 +62,6 @@ class Command(ShardCommand):
         )
         parser.add_argument("--dry-run", action="store_true", help="Only count the matches.")
         add_no_input_option(parser)
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         texts = [one for text in options["text"] for one in self._read_texts(text)]
@@ -89,7 +86,7 @@ class Command(ShardCommand):
         return list(filter(None, lines)) or [""]
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
@@ -97,12 +94,12 @@ class Command(ShardCommand):
             if not total:
                 self.warn(_NOTHING)
             if options["dry_run"]:
-                write_result(self.stdout, {"matching": total}, [f"would erase: {total}"], options)
+                self.write({"matching": total}, [f"would erase: {total}"], options)
                 return
             self.ask(f"Matching jobs and schedules: {total:,}. Permanently erase the data?")
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
             done = erase(shell_user(), *persons, reason=options["reason"])
-        write_result(self.stdout, done, _lines_of(done), options)
+        self.write(done, _lines_of(done), options)
         if done == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING)
         self._require_complete(done)

@@ -16,7 +16,7 @@ from ...store.connections.sessions import SessionOptions, connect
 from ...store.monitoring.explain import psql_scripts
 from ...suggestions import suggest
 from ..names import check_queues
-from ..output import add_json_option, as_json
+from ..output import as_json
 from ..shard_command import ShardCommand
 
 
@@ -28,7 +28,6 @@ class Command(ShardCommand):
             "--queue", help="The queue to plan for. Defaults to PGJOBS['DEFAULT_QUEUE']."
         )
         parser.add_argument("--sql", metavar="NAME", help="Only print this statement, for psql.")
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if "," in (options["queue"] or ""):
@@ -52,7 +51,7 @@ class Command(ShardCommand):
         if options["json"]:
             self.stdout.write(as_json([asdict(verdict) for verdict in verdicts]))
         else:
-            # Not write_result(), which would escape the color codes.
+            # Not write(), which would escape the color codes.
             self.stdout.write("\n".join(self._lines_of(verdicts)))
         if bad:
             raise CommandError(

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
 from typing import Any
 
 from ...administration.access.groups import make_groups
-from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
 
@@ -16,10 +14,7 @@ class Command(DatabaseCommand):
         "missing permissions after an upgrade."
     )
 
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        add_json_option(parser)
-
     def handle(self, *args: Any, **options: Any) -> None:
         added = make_groups()
         lines = (f"{name}: {permissions} permissions added" for name, permissions in added.items())
-        write_result(self.stdout, added, lines, options)
+        self.write(added, lines, options)

@@ -18,6 +18,7 @@ from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 
 class Command(PrintingCommand):
     help = "Show the health of queues, workers and maintenance. Exits with 1 on problems."
+    has_json_option = False
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_shard_option(parser)

@@ -10,7 +10,6 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...celery.moving.periodic_tasks import ImportedTask, import_periodic_tasks
-from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
 
@@ -24,7 +23,6 @@ class Command(DatabaseCommand):
             action="store_true",
             help="Use this if Celery's broker is Redis, where 0 is the highest priority.",
         )
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         try:
@@ -36,7 +34,7 @@ class Command(DatabaseCommand):
                 "There is nothing to import: 'django_celery_beat' is not in INSTALLED_APPS."
             ) from None
         facts = [asdict(task) for task in tasks]
-        write_result(self.stdout, facts, _lines_of(tasks, options), options)
+        self.write(facts, _lines_of(tasks, options), options)
 
 
 def _lines_of(tasks: Sequence[ImportedTask], options: dict[str, Any]) -> Iterator[str]:

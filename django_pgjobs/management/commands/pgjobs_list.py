@@ -12,7 +12,6 @@ from django.db.models.lookups import In
 from django.utils.text import Truncator
 
 from ...celery.messages import TASK_ID
-from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
@@ -21,7 +20,7 @@ from ..arguments import add_job_filter_options, add_period_options, check_period
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
 from ..names import check_queues, resolve_jobs
 from ..options import Many
-from ..output import add_json_option, as_json, write_table
+from ..output import as_json, write_table
 from ..shard_command import ShardCommand
 
 _FILTERS: Final = {
@@ -48,7 +47,6 @@ class Command(ShardCommand):
         parser.add_argument(
             "--limit", type=positive, default=50, help="Maximum number of jobs. Defaults to 50."
         )
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         check_period(options)
@@ -56,7 +54,7 @@ class Command(ShardCommand):
         return options | {"job": resolve_jobs(options["job"], self.warn)}
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         jobs = _newest(options)
         errors = _read_errors(jobs)
         if options["json"]:

@@ -15,7 +15,6 @@ from ...exceptions import OperationError
 from ...observability.database.schema import first_line, require_usable_schema
 from ..arguments import add_reason_option, in_seconds, tenant
 from ..interaction import showing_progress
-from ..output import add_json_option, write_result
 from ..shard_command import PrintingCommand
 from ..shell_user import shell_user
 
@@ -44,7 +43,6 @@ class Command(PrintingCommand):
             help="How long to wait for running jobs and locks. Defaults to %(default)d seconds.",
         )
         add_reason_option(parser)
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         try:
@@ -70,14 +68,14 @@ class Command(PrintingCommand):
         if options["hold"]:
             with showing_progress(self.stderr, _IF_INTERRUPTED):
                 move.hold()
-            write_result(self.stdout, {"is_held": True}, ["held; no jobs are running"], options)
+            self.write({"is_held": True}, ["held; no jobs are running"], options)
         elif options["release"]:
             move.release()
-            write_result(self.stdout, {"is_held": False}, ["released"], options)
+            self.write({"is_held": False}, ["released"], options)
         else:
             with showing_progress(self.stderr, _IF_INTERRUPTED):
                 moved = move.run()
-            write_result(self.stdout, moved, _lines_of(moved), options)
+            self.write(moved, _lines_of(moved), options)
 
 
 def _lines_of(moved: Moved) -> Iterator[str]:

@@ -19,6 +19,7 @@ class Command(ShardCommand):
         "Print an SQL script that grants existing database roles only the privileges they need. "
         "Example: manage.py pgjobs_roles --worker NAME | psql"
     )
+    has_json_option = False
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         for role, purpose in ROLES.items():
@@ -37,8 +38,8 @@ class Command(ShardCommand):
         for role, name in names.items():
             if "," in name:
                 raise CommandError(f"--{role} takes one role, not {name!r}. Run it for each.")
-        settings = get_settings()
-        require_schema(settings.database)
-        connection = connections[settings.database]
-        script = role_script(connection, names, has_row_security=options["row_security"])
+        require_schema()
+        script = role_script(
+            connections[get_settings().database], names, has_row_security=options["row_security"]
+        )
         self.stdout.write(script)

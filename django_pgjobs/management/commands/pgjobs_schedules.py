@@ -15,7 +15,6 @@ from django.db.models import QuerySet
 from ...administration.cron.declared_schedules import compare, synchronize
 from ...administration.cron.schedule_warnings import warnings_of
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
-from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.mistakes import find_mistakes
 from ...definitions.schedules.previews import preview
@@ -27,7 +26,6 @@ from ...shards import ask_each
 from ...suggestions import nearest
 from ..arguments import add_reason_option, positive, tenant
 from ..options import Many
-from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand, chosen_shards
 from ..shell_user import shell_user
 
@@ -57,7 +55,6 @@ class Command(ShardCommand):
         )
         only.add_argument("--diff", action="store_true", help="Show what --sync would change.")
         add_reason_option(parser)
-        add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         if options["cron"] is not None:
@@ -78,12 +75,12 @@ class Command(ShardCommand):
         if options["cron"] is not None:
             times = _next_times(options["cron"], options["timezone"], options["next"])
             warnings = _lines_of_warnings(find_mistakes(options["cron"]))
-            write_result(self.stdout, times, chain(warnings, _lines_of_times(times)), options)
+            self.write(times, chain(warnings, _lines_of_times(times)), options)
             return
-        require_schema(get_settings().database)
+        require_schema()
         if options["sync"] or options["diff"]:
             changes = synchronize(registry) if options["sync"] else compare(registry)
-            write_result(self.stdout, changes, [str(changes)], options)
+            self.write(changes, [str(changes)], options)
             return
         actions: dict[str, Callable[..., object]] = {
             "pause": pause_schedule,
@@ -102,7 +99,7 @@ class Command(ShardCommand):
                 enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
             facts.append(_facts_of(schedule, options["next"]) | enqueued)
-        write_result(self.stdout, facts, chain.from_iterable(map(_lines_of, facts)), options)
+        self.write(facts, chain.from_iterable(map(_lines_of, facts)), options)
 
     def _warn_of_unused(self, options: dict[str, Any]) -> None:
         if options["timezone"] is not None and options["cron"] is None:

@@ -11,7 +11,6 @@ from django.core.management.base import CommandError
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments
 from ...celery.messages import read_call, task_id_of
-from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -21,7 +20,7 @@ from ...observability.jobs.steps import describe_wait, find_wait
 from ..arguments import add_ids_argument
 from ..job_facts import facts_of, shown_status
 from ..names import refuse_unknown_ids
-from ..output import add_json_option, as_json, one_line, printable, write_table
+from ..output import as_json, one_line, printable, write_table
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
@@ -36,7 +35,6 @@ class Command(ShardCommand):
             action="store_true",
             help="Ask the worker of a running job for the handler's stack and its log so far.",
         )
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         return options | {"is_list": len(options["id"]) > 1}
@@ -45,7 +43,7 @@ class Command(ShardCommand):
         return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         histories = {job_id: ActiveJob.objects.history_of(job_id) for job_id in options["id"]}
         found = {job_id: _facts_of_history(one) for job_id, one in histories.items() if one}
         errors = []

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import ArgumentParser
 from typing import Any
 
 from django.db import connections
@@ -17,15 +16,12 @@ from ...observability.status.health import read_queue_states
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_statistics
-from ..output import add_json_option, as_json, write_table
+from ..output import as_json, write_table
 from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
     help = "Show the backlog, wait time, workers and throughput of each queue."
-
-    def add_arguments(self, parser: ArgumentParser) -> None:
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         settings = get_settings()

@@ -7,7 +7,6 @@ from typing import Any
 
 from ...administration.privacy.sweeping import sweep
 from ..interaction import add_no_input_option, showing_progress
-from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
 
@@ -17,7 +16,6 @@ class Command(DatabaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--dry-run", action="store_true", help="Only count the files.")
         add_no_input_option(parser)
-        add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if not options["dry_run"] and self.is_interactive(options):
@@ -29,4 +27,4 @@ class Command(DatabaseCommand):
             done = sweep(dry_run=options["dry_run"])
         verb = "would delete" if options["dry_run"] else "deleted"
         lines = [f"files from before yesterday in use: {done.used}", f"{verb}: {done.unused}"]
-        write_result(self.stdout, done, lines, options)
+        self.write(done, lines, options)

@@ -18,6 +18,7 @@ from ..shard_command import PrintingCommand
 
 class Command(PrintingCommand):
     help = "Send a test alert by signal, email and webhook, and request the heartbeat URL."
+    has_json_option = False
 
     def handle(self, *args: Any, **options: Any) -> None:
         settings = get_settings()

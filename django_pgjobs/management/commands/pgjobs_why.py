@@ -6,12 +6,10 @@ from argparse import ArgumentParser
 from dataclasses import asdict
 from typing import Any
 
-from ...conf import get_settings
 from ...observability.database.schema import require_schema
 from ...observability.diagnosis import diagnose
 from ..arguments import add_ids_argument
 from ..names import refuse_unknown_ids
-from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand
 
 
@@ -20,7 +18,6 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_ids_argument(parser, "One or more job ids.")
-        add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         return options | {"is_list": len(options["id"]) > 1}
@@ -29,11 +26,11 @@ class Command(ShardCommand):
         return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        require_schema(get_settings().database)
+        require_schema()
         found = [diagnose(job_id) for job_id in options["id"]]
         if options["is_list"]:
             lines = (f"{one.job_id}: {reason}" for one in found for reason in one.reasons)
-            write_result(self.stdout, [asdict(one) for one in found], lines, options)
+            self.write([asdict(one) for one in found], lines, options)
         else:
-            write_result(self.stdout, found[0], found[0].reasons, options)
+            self.write(found[0], found[0].reasons, options)
         refuse_unknown_ids([one.job_id for one in found if one.status is None])

@@ -80,12 +80,13 @@ def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
     return [migration.name for migration, _ in plan if migration.app_label == _APP]
 
 
-def require_schema(alias: str) -> None:
-    """Check that the tables exist and are up to date.
+def require_schema(alias: str | None = None) -> None:
+    """Check that the tables exist and are up to date, by default on the current shard.
 
     Raises:
         CommandError: they don't, or the server is unreachable.
     """
+    alias = alias or get_settings().database
     try:
         missing = list_unapplied(connections[alias])
     except OperationalError as error:

@@ -16,7 +16,6 @@ from django.utils.translation import ngettext
 from ...administration.access.actors import shown
 from ...conf import get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
-from ...exceptions import UnknownJob
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ...store.execute import Executor
 from ...store.maintenance.partitions import CLOCK_SKEW
@@ -24,6 +23,7 @@ from ...store.maintenance.upkeep import read_clock
 from ...store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
 from ...store.monitoring.transactions import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
+from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
 from .holds import count_jobs, explain_breaker, span
 
@@ -197,7 +197,7 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if the last worker to try a job did not recognize its name."""
     last = snapshot.last_attempt
-    if last is not None and (last.error_class or "").endswith(f".{UnknownJob.__name__}"):
+    if last is not None and is_unknown_job(last.error_class):
         text = _("Worker %(worker)s could not run job #%(job)d.")
         then = _("Deploy the code that defines the job, and restart the workers.")
         values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}

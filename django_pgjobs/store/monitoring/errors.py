@@ -5,9 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Final
 
 from ..execute import Executor, JobId, fetch_rows, fetch_values
 from .transactions import read_now
+
+#: Each group's attempts are counted up to this number.
+_COUNT_AT_MOST: Final = 10_000
+
+#: The default number of time buckets in a group's trend.
+BARS: Final = 48
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,24 +127,24 @@ def read_error_groups(
     connection: Executor,
     *,
     within: timedelta,
-    job_name: str | None,
-    tenants: Collection[int] | None,
-    most: int,
-    bars: int,
+    job: str | None = None,
+    tenants: Collection[int] | None = None,
+    bars: int = BARS,
     limit: int,
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors by fingerprint. See sql/observe/read_error_groups.sql."""
     now = read_now(connection)
+    first_within = first_within and max(within, first_within)
     params = {
         "since": now - within,
         "within": within,
         "dead_since": None if dead_for is None else now - dead_for,
         "first_since": None if first_within is None else now - first_within,
-        "job_name": job_name,
+        "job_name": job,
         "tenants": None if tenants is None else list(tenants),
-        "most": most,
+        "most": _COUNT_AT_MOST,
         "bars": bars,
         "limit": limit,
     }
@@ -149,16 +156,15 @@ def count_failed_jobs(
     fingerprints: list[str],
     *,
     within: timedelta,
-    job_name: str | None,
-    tenants: Collection[int] | None,
-    most: int,
+    job: str | None = None,
+    tenants: Collection[int] | None = None,
 ) -> list[int]:
     """Return the number of jobs for each fingerprint. See sql/observe/count_failed_jobs.sql."""
     params = {
         "fingerprints": fingerprints,
         "since": read_now(connection) - within,
-        "job_name": job_name,
+        "job_name": job,
         "tenants": None if tenants is None else list(tenants),
-        "most": most,
+        "most": _COUNT_AT_MOST,
     }
     return fetch_values(connection, "observe/count_failed_jobs", params)
