@@ -8,7 +8,7 @@ from functools import partial
 from importlib.util import find_spec
 from typing import Any
 
-from django.apps import AppConfig, apps
+from django.apps import apps
 from django.core.checks import CheckMessage, Error, Tags, Warning, register
 from django.core.exceptions import ImproperlyConfigured
 from django.core.files.storage import storages
@@ -28,9 +28,7 @@ _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTE
 
 
 @register()
-def check_settings(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_settings(**kwargs: Any) -> list[CheckMessage]:
     """Check the PGJOBS setting without connecting to a database."""
     try:
         settings = get_settings()
@@ -68,9 +66,7 @@ def check_settings(
 
 
 @register()
-def check_celery_tasks(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_celery_tasks(**kwargs: Any) -> list[CheckMessage]:
     """Check the Celery app, if it sends its tasks through our transport."""
     return list_celery_problems()
 
@@ -99,9 +95,7 @@ def _problems_of_shards() -> list[CheckMessage]:
 
 
 @register()
-def check_driver(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_driver(**kwargs: Any) -> list[CheckMessage]:
     """Warn if psycopg2 is installed, because Django no longer uses it once psycopg 3 is."""
     if find_spec("psycopg2") is None:
         return []
@@ -118,9 +112,7 @@ def check_driver(
 
 
 @register()
-def check_encryption(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_encryption(**kwargs: Any) -> list[CheckMessage]:
     """Warn if ``ENCRYPT`` is on without a key. Not an error: a build step may lack the secrets."""
     if not (_lacks_keys() and get_settings().encrypt):
         return []
@@ -128,9 +120,7 @@ def check_encryption(
 
 
 @register(deploy=True)
-def check_encrypted_jobs(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_encrypted_jobs(**kwargs: Any) -> list[CheckMessage]:
     """Warn if jobs declare ``encrypt`` without a key. A developer may never enqueue them."""
     names = sorted(definition.name for definition in registry if definition.encrypt)
     if not (names and _lacks_keys()):
@@ -156,9 +146,7 @@ def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
 
 
 @register()
-def check_schedules(
-    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
-) -> list[CheckMessage]:
+def check_schedules(**kwargs: Any) -> list[CheckMessage]:
     """Warn of cron expressions in code that are valid, but look like mistakes."""
     # Every command runs the checks, so they import the tasks modules only if there is a reason.
     declared = registry.schedules if has_cron_in_tasks_modules() else registry.peek_schedules()
@@ -172,9 +160,7 @@ def check_schedules(
 
 @register(Tags.database)
 def check_stored_schedules(
-    app_configs: Sequence[AppConfig] | None = None,
-    databases: Sequence[str] | None = None,
-    **kwargs: Any,
+    databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
@@ -194,9 +180,7 @@ def check_stored_schedules(
 
 @register(Tags.database, deploy=True)
 def check_row_security(
-    app_configs: Sequence[AppConfig] | None = None,
-    databases: Sequence[str] | None = None,
-    **kwargs: Any,
+    databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn if row-level security is enabled but does not apply to this process's role."""
     # Checks query the database only on request.
@@ -219,9 +203,7 @@ def check_row_security(
 
 @register(Tags.database, deploy=True)
 def check_statement_timeout(
-    app_configs: Sequence[AppConfig] | None = None,
-    databases: Sequence[str] | None = None,
-    **kwargs: Any,
+    databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn if the connections that producers and handlers use have no statement timeout."""
     from .store.monitoring.server import read_statement_timeout  # noqa: PLC0415

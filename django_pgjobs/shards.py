@@ -13,7 +13,7 @@ from typing import TypeVar
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, OperationalError, connections
 
-from .conf import MAX_SHARDS, chosen_shard, find_function, get_settings, get_shards
+from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
 from .store.outages import is_unavailable
 from .store.shards.ids import FIRST_ID, find_known_ids
@@ -48,7 +48,7 @@ def shard_of_tenant(tenant: int) -> str:
             f"{path} returned {named!r} for tenant {tenant}, which is not a shard. It must "
             f"return one of {', '.join(shards)}, or None for the first shard."
         )
-    return named or next(iter(shards))
+    return named or first_shard()
 
 
 @contextmanager

@@ -6,12 +6,11 @@ from typing import Any
 
 from django.contrib import admin
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ..conf import get_settings
+from ..conf import get_connection
 from ..models import DatabaseState
 from .common.base import ReadOnlyAdmin, may_see_payloads
 from .lazy import views
@@ -29,7 +28,7 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         """Show the findings and the list of checks."""
         if not self.has_view_permission(request):
             raise PermissionDenied
-        connection = connections[get_settings().database]
+        connection = get_connection()
         writes = views.disruptions.check_writes(connection)
         # While writes are refused, the stored checks are outdated, and a standby can't read them.
         state = None if writes.findings else views.database_state.read_database_state(connection)

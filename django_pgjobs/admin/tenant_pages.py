@@ -5,15 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from django.db import connections
 from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
 from ..administration.access.tenants import tenants_of
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..observability.durations import age_of
-from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants
-from ..store.monitoring.lists import TenantRow
+from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
 from .common.links import admin_url
 from .common.lists import ListPage
 from .common.tenant_names import names_of
@@ -58,8 +56,7 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
-    settings = get_settings()
-    return read_tenants(connections[settings.database], settings, tenants)
+    return list_tenants(get_connection(), get_settings(), tenants)
 
 
 def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:

@@ -6,11 +6,10 @@ from typing import Any, ClassVar
 
 from django import forms
 from django.contrib import admin
-from django.db import connections
 from django.http import HttpRequest, HttpResponseRedirect
 from django.utils.translation import gettext_lazy
 
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..models import TenantConfig
 from ..store.shards.ids import list_held_tenants
 from .common.base import BIGINT, ConfigAdmin
@@ -93,7 +92,6 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
 def _is_held(row: TenantConfig | None) -> bool:
     """Return whether the tenant is being moved, when only its cap keeps its jobs from running."""
-    settings = get_settings()
-    if row is None or not settings.shards:
+    if row is None or not get_settings().shards:
         return False
-    return row.pk in list_held_tenants(connections[settings.database])
+    return row.pk in list_held_tenants(get_connection())

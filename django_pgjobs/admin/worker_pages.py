@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from django.db import connections, models
+from django.db import models
 from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..administration.access.actors import User
 from ..administration.operations import workers
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..models import ActiveJob, JobWorker
 from ..observability.durations import duration
 from ..states import JobStatus
@@ -128,10 +128,9 @@ def _read_running(worker: JobWorker, jobs: models.QuerySet[Any]) -> list[Any]:
 
 
 def _read_workers() -> list[WorkerRow]:
-    settings = get_settings()
     return list_workers(
-        connections[settings.database],
-        unresponsive_after=settings.unresponsive_after,
+        get_connection(),
+        unresponsive_after=get_settings().unresponsive_after,
         limit=_WORKERS_AT_MOST,
     )
 
@@ -142,10 +141,7 @@ def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
 
 
 def _read_leader() -> str | None:
-    settings = get_settings()
-    return read_vitals(
-        connections[settings.database], lost_after=settings.lease_duration
-    ).leader_id
+    return read_vitals(get_connection(), lost_after=get_settings().lease_duration).leader_id
 
 
 def _heading(found: list[WorkerRow]) -> str:

@@ -9,11 +9,11 @@ from django.db.models import QuerySet
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
+from ..conf import get_connection
 from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
 from ..store.monitoring.transactions import read_only
 from .filters import JobFilter, UnsuccessfulFilter, search
-from .operations.selection import connection
 
 #: How many jobs to examine and to select, and how many dependents to count and to name.
 _EXAMINED: Final = 100_000
@@ -28,8 +28,8 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         return []
     selected: list[int] = []
     examined, caveats = 0, []
-    with read_only(connection()):
-        for found in search(connection(), wanted):
+    with read_only(get_connection()):
+        for found in search(get_connection(), wanted):
             if examined >= _EXAMINED or len(selected) >= _SELECTED:
                 caveats.append(_("Not all of the jobs were checked for dependents."))
                 break
@@ -38,7 +38,10 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         rows = visible.filter(pk__in=selected).values_list("pk", "status")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
         ids = [pk for pk, status in rows if status not in unaffected]
-        return [*_describe(list_affected(connection(), ids, limit=_COUNTED), visible), *caveats]
+        return [
+            *_describe(list_affected(get_connection(), ids, limit=_COUNTED), visible),
+            *caveats,
+        ]
 
 
 def _describe(affected: list[tuple[int, bool]], visible: QuerySet[Any]) -> Iterator[str]:

@@ -6,11 +6,10 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connections
 from django.db.models import Q
 from django.utils.translation import gettext_noop
 
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..definitions.arguments.dict_order import order_in, with_order
 from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
 from ..definitions.arguments.files import files_of, read_files
@@ -68,7 +67,7 @@ def plan_renames(
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
-    held = find_taken_keys(connections[get_settings().database], rows, name=target.name)
+    held = find_taken_keys(get_connection(), rows, name=target.name)
     for row in rows:
         if row.id in held:
             refused[row.id] = SUPERSEDED if held[row.id] else DUPLICATE

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from django.apps import apps
 from django.core.checks import CheckMessage, Error
-from django.db import connections, transaction
+from django.db import transaction
 from psycopg.pq import TransactionStatus
 
 from ..compat import (
@@ -19,7 +19,7 @@ from ..compat import (
     TaskResultDoesNotExist,
     TaskResultStatus,
 )
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..definitions.definition import JobDefinition, queue_problems
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
@@ -90,7 +90,7 @@ class PgJobsBackend(BaseTaskBackend):
     def _write(
         self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
     ) -> TaskResult[..., Any]:
-        connection = connections[get_settings().database]
+        connection = get_connection()
         # Check first: the block has no savepoint, so an error in it would break the transaction.
         if get_settings().quotas:
             check_quotas([job])

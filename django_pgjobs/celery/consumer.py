@@ -17,7 +17,7 @@ from celery import shared_task
 from celery.exceptions import Reject
 from django.db import Error, connections, transaction
 
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.uids import microseconds_of
 from ..definitions.pools import THREADS
@@ -70,7 +70,7 @@ def run(task: Any, **fields: Any) -> None:
 
 
 def _run(job: NewJob, worker_id: WorkerId) -> None:
-    connection = connections[get_settings().database]
+    connection = get_connection()
     reserved = reserve_ids(connection, count=1)
     claimed = _as_claimed(job, reserved.ids[0], reserved.now)
     attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
@@ -87,7 +87,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
 def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> None:
     """Insert a job with its first attempt, unless a duplicate delivery has already done so."""
     settings = get_settings()
-    connection = connections[settings.database]
+    connection = get_connection()
     with transaction.atomic(using=connection.alias):
         if enqueue_jobs(connection, [job], [ending.id]):
             token = adopt_job(connection, ending.id, worker_id=worker_id, began_at=began_at)

@@ -20,7 +20,7 @@ from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
-from ..conf import get_shards
+from ..conf import first_shard
 from ..definitions.attempts.persistence import is_in_transaction
 from ..store.celery_results import (
     delete_result,
@@ -183,7 +183,7 @@ def _pace(
 
 def results_alias() -> str:
     """Return the database of the results: the first shard, since a task id names none."""
-    return next(iter(get_shards()))
+    return first_shard()
 
 
 def repaired(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:

@@ -24,6 +24,7 @@ from ..store.outages import is_unavailable
 from . import internals
 from .broker import control, revoking
 from .broker.bus_channel import BusChannel
+from .broker.options import EXCHANGES, ROUTING_EXCHANGES
 from .broker.sending import Outgoing
 from .broker.waiting import guard_results
 from .connections import ONE_RETRY, call_blocking, call_retrying
@@ -95,7 +96,7 @@ class Channel(BusChannel):
     def _route(self, exchange: str, routing_key: str) -> list[str]:
         self.declare_app_queues()
         queues: list[str] = []
-        if self.state.exchanges.get(exchange, {}).get("type") in {"direct", "topic"}:
+        if self.state.exchanges.get(exchange, {}).get("type") in ROUTING_EXCHANGES:
             table = self.get_table(exchange)
             queues = sorted(self.typeof(exchange).lookup(table, exchange, routing_key, None))
         if not queues:
@@ -165,9 +166,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     Channel = Channel
     driver_type = driver_name = "pgjobs"
-    implements = virtual.Transport.implements.extend(
-        asynchronous=True, exchange_type=frozenset({"direct", "topic", "fanout"})
-    )
+    implements = virtual.Transport.implements.extend(asynchronous=True, exchange_type=EXCHANGES)
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
         super().__init__(client, **kwargs)

@@ -12,6 +12,8 @@ from typing import Any, Final
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
+from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.module_loading import import_string
 
 from ..parsing import ParseError, parse_integer, parse_list, short_repr
@@ -30,6 +32,8 @@ __all__ = [
     "Shard",
     "chosen_shard",
     "find_function",
+    "first_shard",
+    "get_connection",
     "get_settings",
     "get_shards",
 ]
@@ -70,10 +74,19 @@ def get_settings() -> PgJobsSettings:
     return _settings_of(chosen_shard.get())
 
 
+def get_connection() -> BaseDatabaseWrapper:
+    """Return Django's connection to the job tables; inside ``on_shard``, to that shard."""
+    return connections[get_settings().database]
+
+
+def first_shard() -> str:
+    """Return the alias in ``PGJOBS["DATABASE"]``, whichever shard is selected."""
+    return next(iter(get_shards()))
+
+
 @cache
 def _settings_of(alias: str | None) -> PgJobsSettings:
-    shards = get_shards()
-    return shards[alias or next(iter(shards))].settings
+    return get_shards()[alias or first_shard()].settings
 
 
 @cache

@@ -121,6 +121,13 @@ class Backoff:
 BackoffPolicy = Backoff | Duration | Callable[[int, BaseException], Duration]
 
 
+def longest_backoff(base: timedelta, cap: timedelta, failures: int) -> timedelta:
+    """Return the maximum delay after a number of failures, as in sql/finish/end_attempts.sql."""
+    # In seconds, so that it can't overflow.
+    seconds = base.total_seconds() * 2 ** min(failures - 1, 29)
+    return timedelta(seconds=min(cap.total_seconds(), seconds))
+
+
 def may_succeed(
     error: BaseException, *, retry_on: Exceptions = (), discard_on: Exceptions = ()
 ) -> bool:

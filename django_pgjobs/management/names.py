@@ -8,9 +8,8 @@ from functools import cached_property
 from typing import Final, TypeVar
 
 from django.core.management.base import CommandError
-from django.db import connections
 
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..definitions.definition import queue_problems
 from ..definitions.registry import registry
 from ..models import ActiveJob, CompletedJob, CronSchedule, QueueConfig
@@ -62,9 +61,8 @@ class _Names:
                 for model in (CronSchedule, JobPause)
                 for name in model.objects.values_list("job_name", flat=True).distinct()
             }
-        settings = get_settings()
         served = read_queues(
-            connections[settings.database], limit=1, unresponsive_after=settings.unresponsive_after
+            get_connection(), limit=1, unresponsive_after=get_settings().unresponsive_after
         )
         return {*QueueConfig.objects.values_list("pk", flat=True), *(q.queue_name for q in served)}
 

@@ -8,11 +8,10 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
-from django.db import connections
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..conf import get_settings
+from ..conf import get_connection
 from ..gate_names import BREAKER, PAUSE
 from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
@@ -108,8 +107,7 @@ def diagnose_row(
     job: ActiveJob | CompletedJob, *, shows_errors: bool, tenants: frozenset[int] | None = None
 ) -> Diagnosis:
     """Diagnose a job that is already loaded. With ``tenants``, hide other tenants' data."""
-    connection = connections[get_settings().database]
-    if isinstance(job, ActiveJob) and (refusal := find_write_problem(connection)):
+    if isinstance(job, ActiveJob) and (refusal := find_write_problem(get_connection())):
         unmet = _condition(_("Database accepts writes"), [str(refusal)])
         return Diagnosis(job.pk, str(job.status), unmet.reasons, [unmet])
     read = partial(take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None)

@@ -6,9 +6,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from datetime import timedelta
 
-from django.db import connections
-
-from ..conf import get_settings
+from ..conf import get_connection
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
@@ -39,7 +37,7 @@ def error_groups(
         dead_for: count only the jobs that died within this period.
         first_within: how far back to search for a group's first attempt; at least ``within``.
     """
-    connection = connection or connections[get_settings().database]
+    connection = connection or get_connection()
     groups = read_error_groups(
         connection,
         within=within,

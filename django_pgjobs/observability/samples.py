@@ -24,7 +24,7 @@ from ..states import Outcome
 from ..store.breakers import BreakerState
 from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
 from ..store.maintenance.database_state import DatabaseState
-from ..store.monitoring.lists import TenantRow
+from ..store.monitoring.lists import TenantRow, list_tenants
 from ..store.monitoring.minutes import read_history
 from ..store.monitoring.queues import QueueState, UnfinishedJobs, count_unfinished
 from ..store.monitoring.statistics import (
@@ -42,7 +42,6 @@ from .durations import age_of
 from .scaling import wanted_slots
 from .status.health import Health, read_health
 from .status.problems import COUNT_AT_MOST, Problem
-from .tenants import read_tenants
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")
 
@@ -211,7 +210,7 @@ def read_samples_from(
         *_samples_of_waiting(
             count_unfinished(connection, waiting=COUNT_AT_MOST, blocked=COUNT_AT_MOST)
         ),
-        *_samples_of_tenants(read_tenants(connection, settings)),
+        *_samples_of_tenants(list_tenants(connection, settings)),
         *samples_of_statistics(statistics),
     ]
 

@@ -12,10 +12,8 @@ from collections.abc import Iterable
 from math import ceil
 from typing import Final
 
-from django.db import connections
-
 from ..administration.all_shards import on_all_shards
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..states import Outcome
 from ..store.monitoring.minutes import QueueHistory, read_history
 from ..store.monitoring.queues import QueueState
@@ -46,10 +44,9 @@ def read_wanted_slots(*queues: str) -> int:
     Raises:
         DatabaseError: the database does not respond.
     """
-    settings = get_settings()
-    connection = connections[settings.database]
+    connection = get_connection()
     wanted = wanted_slots(
-        read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
+        read_queue_states(connection, unresponsive_after=get_settings().unresponsive_after),
         read_history(connection),
         read_statistics(connection),
     )

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from django.db import connections, models
+from django.db import models
 
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..definitions.attempts.uids import UID, microseconds_of, uid_of
 from ..models import (
     ActiveJob,
@@ -112,10 +112,9 @@ def _advance(passed: timedelta, twice: timedelta, schedule_ids: list[int]) -> No
 
 def count_for_quotas() -> None:
     """Update the job counts of all quotas, as the maintenance process does every second."""
-    settings = get_settings()
-    if settings.quotas and (quotas := Quota.objects.update(counted_at=None)):
-        count_pending_jobs(connections[settings.database], limit=quotas)
-        count_backlogs(connections[settings.database])
+    if get_settings().quotas and (quotas := Quota.objects.update(counted_at=None)):
+        count_pending_jobs(get_connection(), limit=quotas)
+        count_backlogs(get_connection())
 
 
 def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:

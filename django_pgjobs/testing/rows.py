@@ -8,7 +8,7 @@ from typing import Any, Final
 from django.db import connections
 
 from ..administration.operations import cancel
-from ..conf import get_settings
+from ..conf import get_connection, get_settings
 from ..models import ActiveJob, CompletedJob
 from ..producer.jobs import JobRequest
 from ..shards import on_shard_of
@@ -89,7 +89,7 @@ def _put_into(wanted: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
 def _run(job_id: JobId, wanted: JobStatus) -> None:
     """Start an attempt, and finish it unless the job should stay running."""
     settings = get_settings()
-    connection, worker_id = connections[settings.database], WorkerId(new_process_id())
+    connection, worker_id = get_connection(), WorkerId(new_process_id())
     claimed = _claim(job_id, worker_id)
     if wanted == JobStatus.COMPLETED:
         success = Success(claimed.id, claimed.fence_token, None)

@@ -22,6 +22,7 @@ from .. import signals
 from ..conf import PgJobsSettings
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
+from ..definitions.retries import longest_backoff
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
 from ..maintenance.unblocking.breakers import BreakerKeeper
@@ -197,9 +198,7 @@ class InlineWorker(Worker):
         settings = self._settings
         base = settings.backoff_base if ending.backoff_base is None else ending.backoff_base
         cap = settings.backoff_cap if ending.backoff_cap is None else ending.backoff_cap
-        # The formula of end_attempts, in seconds so that it can't overflow.
-        seconds = base.total_seconds() * 2 ** min(attempt.context.attempt - 1, 29)
-        return replace(ending, delay=timedelta(seconds=min(cap.total_seconds(), seconds)))
+        return replace(ending, delay=longest_backoff(base, cap, attempt.context.attempt))
 
     def _release_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""

@@ -178,4 +178,4 @@ class TestCurrentTenant:
     def test_a_wrong_path_is_reported_by_the_checks(self, settings):
         settings.PGJOBS = {"CURRENT_TENANT": "nowhere.tenant"}
 
-        assert [error.id for error in check_settings(None)] == ["pgjobs.E004"]
+        assert [error.id for error in check_settings()] == ["pgjobs.E004"]

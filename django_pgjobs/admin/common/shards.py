@@ -19,7 +19,7 @@ from django.utils.http import urlencode
 from django.utils.translation import gettext as _
 
 from ...administration.access.tenants import tenants_of
-from ...conf import get_settings, get_shards
+from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
@@ -59,7 +59,7 @@ def shard_of_page(request: HttpRequest) -> str:
         raise Http404(f"There is no shard {alias!r}.")
     if alias is None and (tenants := tenants_of(request.user)):
         return shard_of_tenant(min(tenants))
-    return alias or next(iter(get_shards()))
+    return alias or first_shard()
 
 
 def with_shard(url: str, alias: str) -> str:

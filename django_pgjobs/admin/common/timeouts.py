@@ -10,10 +10,9 @@ from hashlib import sha256
 from typing import Final, TypeVar
 
 from django.core.cache.backends.locmem import LocMemCache
-from django.db import connections
 from django.http import HttpRequest
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...store.monitoring.transactions import read_in_time
 
 T = TypeVar("T")
@@ -27,7 +26,7 @@ _CACHE: Final = LocMemCache(__name__, {"TIMEOUT": 3})
 
 def with_timeout(read: Callable[[], T]) -> T | None:
     """Call ``read`` in a transaction with a statement timeout. Return None if it times out."""
-    return read_in_time(connections[get_settings().database], read, timeout=LONGEST)
+    return read_in_time(get_connection(), read, timeout=LONGEST)
 
 
 def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:

@@ -6,13 +6,12 @@ from datetime import datetime
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.db.models import Exists, OuterRef
 from django.http import Http404, HttpRequest, HttpResponse
 
 from ...administration.access.actors import may
 from ...administration.operations import CANCEL_JOB, REDRIVE_JOB
-from ...conf import get_settings
+from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...store.monitoring.lists import find_open_batches, list_batches, list_steps
 from ..common.base import BIGINT
@@ -74,8 +73,7 @@ def _permissions(request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_open() -> list[BatchLine]:
-    connection = connections[get_settings().database]
-    return _read(find_open_batches(connection, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1))
+    return _read(find_open_batches(get_connection(), walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1))
 
 
 def _read_finished(last: int) -> list[BatchLine]:
@@ -85,12 +83,11 @@ def _read_finished(last: int) -> list[BatchLine]:
 
 
 def _read(created: dict[int, datetime]) -> list[BatchLine]:
-    connection = connections[get_settings().database]
+    connection = get_connection()
     return [BatchLine(row) for row in list_batches(connection, created, counted=COUNT_AT_MOST)]
 
 
 def _read_one(batch: JobBatch) -> tuple[BatchLine | None, list[StepLine]]:
-    connection = connections[get_settings().database]
     lines = _read({batch.pk: batch.created_at})
-    steps = list_steps(connection, batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
+    steps = list_steps(get_connection(), batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
     return next(iter(lines), None), [StepLine(row, batch.pk) for row in steps]

@@ -7,14 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from django.db import connections
 from django.db.models import Q, QuerySet
 from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
-from ...conf import get_settings
+from ...conf import get_connection
 from ...gate_names import GROUP, LIMIT
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration
@@ -117,7 +116,7 @@ def _read_breakers() -> list[BreakerLine]:
 
 def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
     """Return the table row of each breaker."""
-    connection = connections[get_settings().database]
+    connection = get_connection()
     names = dict(Breaker.objects.filter(keyed_by=None).values_list("pk", "job_names"))
     held = {row.name: row.jobs for row in count_held(connection, limit=COUNT_AT_MOST)}
     hours = {hour.name: hour for hour in list_outcomes(connection, [row.pk for row in breakers])}
@@ -145,7 +144,7 @@ def _chart(hour: BreakerHour | None) -> Sparkline | None:
 
 def _read_limits(limit: int = _SHOWN + 1) -> list[LimitLine]:
     rows = list_limits(
-        connections[get_settings().database],
+        get_connection(),
         walked=_SCANNED,
         counted=COUNT_AT_MOST,
         limit=limit,

@@ -11,11 +11,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
-from django.db import connections
 from django.db.models import Case, Count, Min, Q, QuerySet, Sum, TextField, Value, When
 from django.db.models.functions import Cast
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...models.job_names import JobPeriod
 from ...models.waits import is_waiting
 from ...observability.status.problems import COUNT_AT_MOST
@@ -88,7 +87,7 @@ def read_day(name: str | None, visible: QuerySet[Any] | None) -> Day:
 
     ``visible`` is the finished jobs that the user may see, or None if they may see all.
     """
-    now = read_now(connections[get_settings().database])
+    now = read_now(get_connection())
     since = now - (now - datetime(2020, 1, 1, tzinfo=UTC)) % PERIOD - (PERIODS - 1) * PERIOD
     if visible is not None:
         return _count_history(

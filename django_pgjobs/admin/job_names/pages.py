@@ -9,14 +9,13 @@ from datetime import timedelta
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
@@ -157,7 +156,7 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
         is_narrowed(jobs, request) for jobs in tables.values()
     )
     key = ("job names", name, None if sees_all else request.user.pk)
-    pauses = read_job_pauses(connections[get_settings().database])
+    pauses = read_job_pauses(get_connection())
     return Sources(
         day=None
         if history is None

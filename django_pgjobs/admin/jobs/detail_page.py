@@ -8,7 +8,6 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
@@ -17,7 +16,7 @@ from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
 from ...celery.display import as_text, readable_arguments
 from ...celery.messages import read_call, task_id_of
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
@@ -126,7 +125,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         gone: HttpResponse = redirect(request, page.opts, object_id)
         return gone
     shows = may_see_payloads(request)
-    connection = connections[get_settings().database]
+    connection = get_connection()
     with read_only(connection):
         newest = list(_newest_attempts(job, shows_payloads=shows))
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None

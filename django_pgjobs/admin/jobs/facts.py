@@ -7,13 +7,12 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from django.db import connections
 from django.db.models import QuerySet
 from django.db.models.functions import Right
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
 from ...models.steps import JobStep
 from ...observability.jobs.obstacles import attempts_of
@@ -103,7 +102,7 @@ def _find_obstacles(
     workers: Sequence[JobWorker],
     queues: Sequence[QueueConfig],
 ) -> dict[int, str]:
-    caps = list_caps(connections[get_settings().database], {job.tenant_id for job in pending})
+    caps = list_caps(get_connection(), {job.tenant_id for job in pending})
     served = {queue for worker in workers for queue in worker.queues}
     claimed = {queue for worker in workers if not worker.is_draining for queue in worker.queues}
     paused = {queue.pk for queue in queues if queue.paused}

@@ -8,13 +8,12 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from django.contrib.admin import AdminSite
-from django.db import connections
 from django.http import HttpRequest
 from django.utils.html import conditional_escape, format_html
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext as _
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...store.gates.chains import Dependency, list_chain
 from ...store.gates.dependencies import Relative, list_relatives
@@ -57,7 +56,7 @@ def read_relatives(
     site: AdminSite, request: HttpRequest, job: ActiveJob | CompletedJob
 ) -> Relatives | None:
     """Return the jobs that a job is linked to by ``after=``, or None if there are none."""
-    connection = connections[get_settings().database]
+    connection = get_connection()
     with read_only(connection):
         links = list_relatives(connection, job.pk, limit=_RELATIVES_SHOWN)
         if not links:

@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from django.contrib.admin import AdminSite
-from django.db import connections, models
+from django.db import models
 from django.http import HttpRequest
 
 from ...administration.access.tenants import tenants_of, within
-from ...conf import get_settings
+from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ...store.monitoring.transactions import read_only
@@ -65,6 +65,6 @@ def is_narrowed(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:
 def visible_ids(site: AdminSite, request: HttpRequest, ids: Sequence[int]) -> tuple[int, ...]:
     """Return those of ``ids`` that the user may see, in either table."""
     tables = visible_jobs(site, request).values()
-    with read_only(connections[get_settings().database]):
+    with read_only(get_connection()):
         found = {job.pk for jobs in tables for job in jobs.filter(pk__in=ids).only("pk")}
     return tuple(sorted(found))

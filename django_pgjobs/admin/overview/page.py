@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any
 
-from django.db import connections
 from django.http import HttpRequest
 from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
@@ -14,7 +13,7 @@ from django.utils.translation import gettext as _
 from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
 from ...administration.operations import PAUSE_QUEUE
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...observability.database.findings import grouped
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
@@ -83,7 +82,7 @@ def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
     tenants = tenants_of(request.user)
-    refusal = find_write_problem(connections[get_settings().database])
+    refusal = find_write_problem(get_connection())
     is_standby = refusal is not None and refusal.kind is Kind.STANDBY
     found: list[Problem] | None
     if refusal and (is_standby or tenants is not None):
@@ -153,19 +152,17 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_health() -> Symptoms:
-    settings = get_settings()
-    wrapper = connections[settings.database]
+    wrapper = get_connection()
     with wrapper.wrap_database_errors:
-        return read_symptoms(wrapper.connection, settings)
+        return read_symptoms(wrapper.connection, get_settings())
 
 
 def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:
-    settings = get_settings()
-    return read_problems_of_tenants(connections[settings.database], settings, tenants)
+    return read_problems_of_tenants(get_connection(), get_settings(), tenants)
 
 
 def _read_locks() -> list[Problem]:
-    facts = inspect_server(connections[get_settings().database])
+    facts = inspect_server(get_connection())
     return list(problems_of_locks(ServerState.from_facts(facts)))
 
 

@@ -10,7 +10,6 @@ from statistics import median
 from typing import TYPE_CHECKING, Any, Final
 
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 from django.utils.translation import gettext as _
@@ -18,7 +17,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration.access.actors import may, shown
 from ...administration.operations import PAUSE_QUEUE
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.status.health import read_queue_states
@@ -129,10 +128,8 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_row(name: str, request: HttpRequest) -> QueueRow:
-    settings = get_settings()
-    connection = connections[settings.database]
     states = read_queue_states(
-        connection, unresponsive_after=settings.unresponsive_after, queue=name
+        get_connection(), unresponsive_after=get_settings().unresponsive_after, queue=name
     )
     return row_of(next(iter(states), QueueState(name)), read_figures(), request)
 
@@ -152,8 +149,7 @@ def _time_to_empty(row: QueueRow) -> timedelta | None:
 
 
 def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
-    connection = connections[get_settings().database]
-    found = read_pending(connection, name, most=_PENDING_AT_MOST)
+    found = read_pending(get_connection(), name, most=_PENDING_AT_MOST)
     usual = find_usual_times({jobs.job_name for jobs in found})
     return [
         PendingRow(

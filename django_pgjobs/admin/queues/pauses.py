@@ -9,7 +9,6 @@ from typing import Any, Final
 from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
-from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
@@ -17,7 +16,7 @@ from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import operations
 from ...administration.access.actors import User
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...observability.durations import local_time
@@ -165,10 +164,9 @@ def _end_times() -> dict[str, datetime]:
 
 def _read_queue(name: str) -> tuple[QueueState, float]:
     """Return a queue's state, and the jobs enqueued per minute (0 if unknown)."""
-    settings = get_settings()
-    connection = connections[settings.database]
+    connection = get_connection()
     queues = read_queues(
-        connection, limit=COUNT_AT_MOST, unresponsive_after=settings.unresponsive_after
+        connection, limit=COUNT_AT_MOST, unresponsive_after=get_settings().unresponsive_after
     )
     state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
     hours = [hour for hour in read_history(connection) if hour.queue_name == name]

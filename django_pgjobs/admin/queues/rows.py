@@ -7,12 +7,11 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
-from django.db import connections
 from django.http import HttpRequest
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...observability.status.problems import COUNT_AT_MOST
 from ...store.monitoring.minutes import QueueHistory, read_history
 from ...store.monitoring.queues import QueueState, count_unfinished, read_queues
@@ -39,7 +38,7 @@ class QueueFigures:
 
 def read_figures() -> QueueFigures:
     """Read the statistics of all queues."""
-    connection = connections[get_settings().database]
+    connection = get_connection()
     counts = count_unfinished(connection, waiting=0, blocked=_BLOCKED_AT_MOST)
     return QueueFigures(
         {hour.queue_name: hour for hour in read_history(connection)},
@@ -112,11 +111,10 @@ def rows_of(
 
 def read_rows(request: HttpRequest) -> list[QueueRow]:
     """Read a row for each queue that is in use."""
-    settings = get_settings()
     states = read_queues(
-        connections[settings.database],
+        get_connection(),
         limit=COUNT_AT_MOST,
-        unresponsive_after=settings.unresponsive_after,
+        unresponsive_after=get_settings().unresponsive_after,
     )
     return rows_of(states, read_figures(), request)
 

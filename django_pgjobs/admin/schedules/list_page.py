@@ -9,7 +9,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
-from django.db import connections, models
+from django.db import models
 from django.db.models import Case, Value, When
 from django.db.models.functions import Now
 from django.utils import timezone
@@ -17,7 +17,7 @@ from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
 from ...administration.cron.schedule_warnings import warnings_of
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
@@ -89,8 +89,7 @@ def read_schedules(rows: models.QuerySet[CronSchedule], text: str) -> list[Sched
     if text:
         rows = rows.filter(name__icontains=text)
     found = list(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id")[: SHOWN + 1])
-    connection = connections[get_settings().database]
-    last_runs = list_runs(connection, [schedule.pk for schedule in found], limit=_RUNS)
+    last_runs = list_runs(get_connection(), [schedule.pk for schedule in found], limit=_RUNS)
     entries = _pauses_of([one.name for one in found if not one.enabled])
     runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
     pauses = {(one.subject, tenant): one for one in entries for tenant in one.tenants or ()}

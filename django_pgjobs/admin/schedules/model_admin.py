@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django.conf import settings
 from django.contrib import admin, messages
-from django.db import connections, models
+from django.db import models
 from django.http import HttpRequest
 from django.urls import reverse
 from django.utils import timezone
@@ -18,7 +18,7 @@ from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.access.actors import User, may
 from ...administration.cron.schedule_warnings import warnings_of
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
@@ -149,8 +149,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     @admin.display(description=gettext_lazy("recent runs"))
     def recent(self, schedule: CronSchedule) -> str:
         """Return the latest scheduled times, each with its job."""
-        connection = connections[get_settings().database]
-        runs = views.monitoring_lists.list_runs(connection, [schedule.pk], limit=_RECENT)
+        runs = views.monitoring_lists.list_runs(get_connection(), [schedule.pk], limit=_RECENT)
         return _lines((local_time(run.slot_at), self._link(run)) for run in runs) or NOTHING
 
     def _link(self, run: RunRow) -> str:

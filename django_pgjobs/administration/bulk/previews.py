@@ -9,6 +9,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, Final, Self
 
+from ...conf import get_connection
 from ...shards import ask_each
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
@@ -24,7 +25,7 @@ from ..filters import (
     search,
 )
 from ..operations.forecasts import RUNNING
-from ..operations.selection import BATCH, batched, connection
+from ..operations.selection import BATCH, batched
 from .kinds import KINDS
 
 #: Counting stops at this many jobs, or after this many seconds.
@@ -110,7 +111,7 @@ def preview_shard(
 
     def batches() -> Iterator[list[JobId]]:
         nonlocal checked
-        for found in search(connection(), wanted, tenants=tenants_of(actor)):
+        for found in search(get_connection(), wanted, tenants=tenants_of(actor)):
             for ids in list(batched(found.ids, BATCH)) or [[]]:
                 yield ids
                 checked += len(ids)
@@ -130,9 +131,9 @@ def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
         return _walk(actor, wanted)
     values = parameters_of(wanted, tenants_of(actor))
     count = partial(
-        count_unfinished_jobs, connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
+        count_unfinished_jobs, get_connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
     )
-    found = read_in_time(connection(), count, timeout=_AT_ONCE, may_scan=True)
+    found = read_in_time(get_connection(), count, timeout=_AT_ONCE, may_scan=True)
     if found is None:
         return _walk(actor, wanted)
     return Preview(
@@ -151,7 +152,7 @@ def _walk(actor: Actor, wanted: JobFilter) -> Preview:
     samples: list[JobId] = []
     is_complete = True
     started = monotonic()
-    for found in search(connection(), wanted, tenants=tenants_of(actor)):
+    for found in search(get_connection(), wanted, tenants=tenants_of(actor)):
         # Don't time out before the first match: the preview would say that no job matches.
         if count >= COUNT_AT_MOST or (count and monotonic() - started > _SECONDS):
             is_complete = False

@@ -11,6 +11,7 @@ from django.db import transaction
 from django.db.models import Q
 from django.db.models.functions import Now
 
+from ...conf import get_connection
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard, shards_in_reach
@@ -21,7 +22,6 @@ from ..access.tenants import tenants_of
 from ..all_shards import on_all_shards, shard_of_row
 from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..operations.reasons import check_reason
-from ..operations.selection import connection
 from .kinds import KINDS
 from .pace import ALL_AT_ONCE, Pace, check_pace
 
@@ -71,7 +71,7 @@ def ask(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
     tenants = _tenants(actor, wanted)
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         entry = record(
             actor,
             f"{act} jobs",
@@ -90,7 +90,7 @@ def ask(
             options=dict(options or {}),
             tenants=None if tenants is None else sorted(tenants),
             total=total,
-            until_id=read_last_id(connection()),
+            until_id=read_last_id(get_connection()),
             **asdict(pace),
         )
     return row
@@ -118,8 +118,8 @@ def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
 @on_all_shards
 def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
     unfinished, is_stopped = BulkAct.objects.filter(ended_at=None), False
-    for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(connection())):
-        with transaction.atomic(using=connection().alias):
+    for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(get_connection())):
+        with transaction.atomic(using=get_connection().alias):
             if unfinished.filter(pk=entry.pk).update(
                 ended_at=Now(), stopped={"by": name_of(actor)}
             ):

@@ -8,11 +8,12 @@ from datetime import UTC, datetime
 from django.db import transaction
 from django.db.models.functions import Now
 
+from ...conf import get_connection
 from ...models import BulkAct
 from ...store.administer import Ends, FoundJobs, count_redrive_outcomes
 from ..access.system_actors import SystemActor
 from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
-from ..operations.selection import BATCH, connection
+from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
 from .requests import from_json
@@ -26,8 +27,8 @@ def work_on(act_id: int) -> int:
     Returns:
         The number of jobs processed or examined; 0 if the action has finished or is waiting.
     """
-    acts = BulkAct.objects.using(connection().alias)
-    with transaction.atomic(using=connection().alias):
+    acts = BulkAct.objects.using(get_connection().alias)
+    with transaction.atomic(using=get_connection().alias):
         unfinished = acts.filter(pk=act_id, ended_at=None).annotate(now=Now())
         act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
@@ -44,7 +45,7 @@ def count_ends(act: BulkAct) -> Ends:
     """Return the outcomes of the jobs that a bulk action has redriven most recently."""
     if not act.watched:
         return Ends()
-    return count_redrive_outcomes(connection(), act.watched, since=act.asked_at)
+    return count_redrive_outcomes(get_connection(), act.watched, since=act.asked_at)
 
 
 def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
@@ -81,4 +82,6 @@ def _find(act: BulkAct) -> FoundJobs:
         # A job that died after the request may be one that this action has already redriven.
         asked_at = act.asked_at.astimezone(UTC)
         wanted = replace(wanted, until=min(asked_at, wanted.until or asked_at))
-    return wanted.find(connection(), after_id=act.after_id, until_id=act.until_id, tenants=tenants)
+    return wanted.find(
+        get_connection(), after_id=act.after_id, until_id=act.until_id, tenants=tenants
+    )

@@ -7,6 +7,7 @@ from typing import Final
 
 from django.db import transaction
 
+from ...conf import get_connection
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...store.breakers import BreakerChange, change_breaker, declare_breakers
@@ -14,7 +15,6 @@ from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_know
 from .reasons import as_reason, attribution
-from .selection import connection
 
 MANAGE_BREAKER: Final = "django_pgjobs.manage_breaker"
 
@@ -60,8 +60,8 @@ def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
         changed_by=name_of(actor),
         pause=timedelta(0),
     )
-    with transaction.atomic(using=connection().alias):
-        if not change_breaker(connection(), change):
+    with transaction.atomic(using=get_connection().alias):
+        if not change_breaker(get_connection(), change):
             raise OperationError(f"Circuit breaker {name!r} is not open, so it can't be probed.")
         record(actor, "probe breaker", name, reason=reason)
 
@@ -72,7 +72,7 @@ def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
     text = attribution("Opened" if state == "open" else "Closed", actor, reason)
     # The breaker may have no row yet if no worker has declared it. Only workers remove jobs from
     # other breakers, because this process may be running older code.
-    declare_breakers(connection(), registry.breakers(), known=())
+    declare_breakers(get_connection(), registry.breakers(), known=())
     change = BreakerChange(
         name=name,
         from_states=["closed", "open", "half_open"],
@@ -80,7 +80,7 @@ def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:
         reason=text,
         changed_by=name_of(actor),
     )
-    with transaction.atomic(using=connection().alias):
-        if not change_breaker(connection(), change):
+    with transaction.atomic(using=get_connection().alias):
+        if not change_breaker(get_connection(), change):
             raise OperationError(f"Circuit breaker {name!r} doesn't exist: no job declares it.")
         record(actor, "open breaker" if state == "open" else "close breaker", name, reason=reason)

@@ -11,6 +11,7 @@ from typing import Final
 from django.db import transaction
 
 from ... import signals
+from ...conf import get_connection
 from ...producer.unblocking import cancel_superseded
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
@@ -22,7 +23,7 @@ from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter
 from .reasons import as_reason, attribution
 from .results import IterableResult, Result
-from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
+from .selection import find_batches, retry_locked, wanted_ids, within_reach
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 
@@ -84,7 +85,7 @@ def _outlast_redrives(
     answers = retry_locked(ids, change)
     deadline = monotonic() + _REDRIVE_TIMEOUT
     while missed := set(ids) - answers.keys():
-        contended = find_contended(connection(), missed)
+        contended = find_contended(get_connection(), missed)
         answers |= retry_locked(list(contended), change)
         if not any(contended.values()) or monotonic() > deadline:
             break
@@ -95,16 +96,16 @@ def _outlast_redrives(
 def send_cancelled(ids: list[JobId]) -> None:
     """Send ``jobs_cancelled`` once the current transaction, if any, has committed."""
     send = partial(signals.jobs_cancelled.send_robust, None, job_ids=ids, reason="cancelled")
-    transaction.on_commit(send, using=connection().alias)
+    transaction.on_commit(send, using=get_connection().alias)
 
 
 def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    with transaction.atomic(using=connection().alias):
-        found = cancel_jobs(connection(), ids, reason=text)
+    with transaction.atomic(using=get_connection().alias):
+        found = cancel_jobs(get_connection(), ids, reason=text)
         if others := sorted(set(ids) - {job.id for job in found}):
-            superseded, _ = cancel_superseded(connection(), others)
-            found += superseded + keep_cancelled(connection(), others, reason=text)
+            superseded, _ = cancel_superseded(get_connection(), others)
+            found += superseded + keep_cancelled(get_connection(), others, reason=text)
         record_jobs(actor, "cancel jobs", found, reason)
     return found
 

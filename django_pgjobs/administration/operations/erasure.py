@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final
 
-from django.db import connections, transaction
+from django.db import transaction
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.arguments.files import delete_files, files_of
 from ...definitions.arguments.payloads import encode_value
 from ...exceptions import (
@@ -123,7 +123,7 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
     require(actor, ERASE_JOB)
     check_reason(reason)
     require_all_rows()
-    connection = connections[get_settings().database]
+    connection = get_connection()
     tenants = tenants_of(actor)
     search = Search((person, *others), tenants)
     done = Erasure()
@@ -190,7 +190,7 @@ def _unfinished(ids: list[JobId]) -> list[Any]:
 
 
 def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:
-    connection = connections[get_settings().database]
+    connection = get_connection()
     with transaction.atomic(using=connection.alias):
         tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
         finished = [job_id for job_id in ids if job_id in tenants]

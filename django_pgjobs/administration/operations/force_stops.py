@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.db import DatabaseError, transaction
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.attempts.inspections import inspection_of
 from ...exceptions import LeaseLost, OperationError
 from ...gate_names import SUPERSEDED
@@ -30,7 +30,7 @@ from ..all_shards import shard_of_row
 from .cancellations import CANCEL_JOB, send_cancelled
 from .reasons import as_reason, attribution
 from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked
-from .selection import connection, wanted_ids
+from .selection import wanted_ids
 
 #: How often to try to lock the job's row, and the seconds in between.
 _TRIES: Final = 20
@@ -64,19 +64,19 @@ def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: st
         job = find_running(actor, job_id)
         if job is None:
             return False
-        end_its_sessions = partial(_end_sessions, connection(), job)
+        end_its_sessions = partial(_end_sessions, get_connection(), job)
         for tries in range(1, _TRIES + 1):
             if run_again and _restart(actor, JobId(job_id), text, reason):
                 return True
             if not run_again and _stop(actor, JobId(job_id), text, reason):
-                transaction.on_commit(end_its_sessions, using=connection().alias)
+                transaction.on_commit(end_its_sessions, using=get_connection().alias)
                 return True
             if not ActiveJob.objects.filter(pk=job_id).exclude(held_by=SUPERSEDED).exists():
                 return False
             if tries == _TRIES_BEFORE_ENDING_SESSIONS:
                 end_its_sessions()
             sleep(_RETRY_AFTER)
-        locker = find_locker(connection(), job_id)
+        locker = find_locker(get_connection(), job_id)
     holder = f"PostgreSQL process {locker.pid}" if locker else "another session"
     raise OperationError(
         f"Job #{job_id} was not stopped, because {holder} has locked its row. End that "
@@ -93,13 +93,13 @@ def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
 
 def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
     """Cancel the job and end its attempt, if it still has one. Return False if it is locked."""
-    with transaction.atomic(using=connection().alias):
-        found = cancel_jobs(connection(), [job_id], reason=text)
+    with transaction.atomic(using=get_connection().alias):
+        found = cancel_jobs(get_connection(), [job_id], reason=text)
         if not found:
             return False
         if job := find_running(None, job_id):
             _end_attempt(job, text)
-            cancel_superseded(connection(), [job_id])
+            cancel_superseded(get_connection(), [job_id])
         record(actor, "force stop job", ids=[job_id], tenants=[found[0].tenant_id], reason=reason)
         send_cancelled([job_id])
     return True
@@ -112,16 +112,16 @@ def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
         # If its attempt has ended meanwhile, it is already waiting to run again.
         if job and job.status == JobStatus.RUNNING:
             _end_attempt(job, text, runs_hook=False)
-            if not any(one.is_redriven for one in redrive_jobs(connection(), [job_id])):
+            if not any(one.is_redriven for one in redrive_jobs(get_connection(), [job_id])):
                 raise OperationError(
                     f"Job #{job_id} was not stopped, because it cannot run again: another job has "
                     "taken its key, or it has already committed its work."
                 )
             for action in ("force stop job", "redrive jobs"):
                 record(actor, action, ids=[job_id], tenants=[job.tenant_id], reason=reason)
-            wake_queues(connection(), {job.queue_name: 1})
+            wake_queues(get_connection(), {job.queue_name: 1})
             # After the commit, this could hit the sessions of the next attempt.
-            _end_sessions(connection(), job)
+            _end_sessions(get_connection(), job)
         return job is not None and job.held_by != SUPERSEDED
     return False
 
@@ -139,7 +139,7 @@ def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
         runs_hook=runs_hook,
     )
     end_attempts(
-        connection(),
+        get_connection(),
         [ending],
         worker_id=job.locked_by,
         backoff_base=settings.backoff_base,

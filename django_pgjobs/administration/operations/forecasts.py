@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from django.db import InterfaceError, InternalError, OperationalError
 from django.utils.translation import gettext_noop
 
-from ...conf import get_shards
+from ...conf import first_shard, get_connection
 from ...exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
 from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
@@ -32,7 +32,7 @@ from ..privacy.erased_tasks import outline_of
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS
-from .selection import BATCH, batched, connection
+from .selection import BATCH, batched
 
 #: Job ids on the current shard, in the batches in which the action gets them.
 Batches: TypeAlias = Iterable[list[JobId]]
@@ -76,7 +76,7 @@ def foresee_cancel(batches: Batches) -> Skips:
     for ids in batches:
         finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
         # A job that its parents have cancelled can still be kept from coming back.
-        finished -= find_contended(connection(), finished).keys()
+        finished -= find_contended(get_connection(), finished).keys()
         yield from ((pk, FINISHED) for pk in sorted(finished))
 
 
@@ -88,7 +88,7 @@ def foresee_purge(batches: Batches) -> Skips:
 def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Skips:
     """Yield the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
     for ids in batches:
-        expiring = dict.fromkeys(find_expiring_jobs(connection(), ids, at=at), EXPIRING)
+        expiring = dict.fromkeys(find_expiring_jobs(get_connection(), ids, at=at), EXPIRING)
         waiting = {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
         yield from (expiring | waiting | dict(_not_waiting(ids))).items()
 
@@ -119,12 +119,12 @@ def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
     for batch in batches:
         selected.update(batch)
         ids = [pk for pk in batch if pk not in returned]
-        unmet = dict.fromkeys(find_unmet(connection(), ids), UNMET)
+        unmet = dict.fromkeys(find_unmet(get_connection(), ids), UNMET)
         parents, refused = _check([pk for pk in ids if pk not in unmet], returned)
         returned |= parents
         missed: dict[JobId, str] = {}
         while behind := find_dependents(
-            connection(), [*parents], without={*missed, *returned}, limit=MAX_DEPENDENTS
+            get_connection(), [*parents], without={*missed, *returned}, limit=MAX_DEPENDENTS
         ):
             dependents, left = _check(behind, returned)
             if not left:
@@ -139,7 +139,7 @@ def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
 def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
     runnable = set(returned)
     for ids in batched(sorted(returned), BATCH):
-        for pk, failed_id in sorted(find_unmet(connection(), ids, manual=True).items()):
+        for pk, failed_id in sorted(find_unmet(get_connection(), ids, manual=True).items()):
             if failed_id not in runnable:
                 runnable.remove(pk)
                 yield pk, CANCELLED_AGAIN
@@ -158,7 +158,7 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
         for step in (task, *(one["options"] for one in task.get("chain") or ())):
             if step.get("chord"):
                 groups[JobId(job.pk)] = step.get("group") or step.get("group_id") or ""
-    chords = CeleryChord.objects.using(next(iter(get_shards()))).exclude(size=None)
+    chords = CeleryChord.objects.using(first_shard()).exclude(size=None)
     known = set(chords.filter(pk__in=groups.values()).values_list("pk", flat=True))
     return [pk for pk, group in groups.items() if group not in known]
 
@@ -193,8 +193,8 @@ def _check(
 ) -> tuple[dict[JobId, str | None], dict[JobId, str]]:
     """Return the jobs that can follow ``returned``, with their keys, and the others' reasons."""
     accepted, refused = {}, dict.fromkeys(ids, str(NOT_FAILED))
-    taken, busy = set(returned.values()), find_busy_fallbacks(connection(), ids)
-    for job in check_redrives(connection(), ids):
+    taken, busy = set(returned.values()), find_busy_fallbacks(get_connection(), ids)
+    for job in check_redrives(get_connection(), ids):
         if job.is_erased:
             refused[job.id] = ERASED
         elif job.id in busy:

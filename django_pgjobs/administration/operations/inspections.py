@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 from time import monotonic, sleep
 from typing import Final
 
+from ...conf import get_connection
 from ...definitions.attempts.inspections import Inspection, inspection_of
 from ...exceptions import OperationError
 from ...models import ActiveJob
@@ -14,7 +15,7 @@ from ...store.hung_jobs import request_inspection
 from ..access.actors import Actor, require
 from ..all_shards import shard_of_row
 from .force_stops import find_running
-from .selection import connection, wanted_ids
+from .selection import wanted_ids
 
 VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 
@@ -45,7 +46,7 @@ def start_inspection(actor: Actor, job_id: int, *, duration: timedelta) -> datet
         for _ in range(_TRIES):
             if find_running(actor, job_id) is None:
                 return None
-            if requested_at := request_inspection(connection(), job_id, duration=duration):
+            if requested_at := request_inspection(get_connection(), job_id, duration=duration):
                 return requested_at
             sleep(_CHECK_EVERY)
     raise OperationError(
@@ -66,7 +67,7 @@ def inspect_job(actor: Actor, job_id: int, *, timeout: timedelta = ANSWER_WITHIN
         raise OperationError(f"The timeout must be positive and at most an hour, not {timeout}.")
     deadline = monotonic() + timeout.total_seconds()
     with on_shard(shard_of_row(ActiveJob, job_id)):
-        if not connection().get_autocommit():
+        if not get_connection().get_autocommit():
             raise OperationError(
                 "A job can't be inspected inside a transaction, because its worker wouldn't see "
                 "the request before the commit."

@@ -12,6 +12,7 @@ from typing import Final
 
 from django.db import transaction
 
+from ...conf import get_connection
 from ...models.job_names import JobPause
 from ...producer.waking import wake_queues
 from ...store.pauses import read_job_pauses, release_resumed_jobs
@@ -21,7 +22,6 @@ from ..all_shards import on_all_shards
 from ..job_names import JobOrName, names_of_job
 from .queues import PAUSE_QUEUE, check_until
 from .reasons import check_reason
-from .selection import connection
 
 #: How many jobs a resume unblocks itself. The maintenance process unblocks the rest.
 _UNBLOCKED_AT_ONCE: Final = 10_000
@@ -54,7 +54,7 @@ def pause_job(
         "pause_reason": reason,
         "paused_until": until,
     }
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         _, is_new = JobPause.objects.get_or_create(job_name=names[0], defaults=values)
         if is_new:
             details = {} if until is None else {"until": until.isoformat()}
@@ -73,15 +73,17 @@ def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
     require(actor, PAUSE_QUEUE)
     names = names_of_job(name)
     check_reason(reason)
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         # The job may have been renamed since it was paused.
         pauses = [
-            one.job_name for one in read_job_pauses(connection()) if {*one.job_names} & {*names}
+            one.job_name
+            for one in read_job_pauses(get_connection())
+            if {*one.job_names} & {*names}
         ]
         deleted, _ = JobPause.objects.filter(pk__in=pauses).delete()
         if not deleted:
             return False
-        queues = release_resumed_jobs(connection(), limit=_UNBLOCKED_AT_ONCE)
-        wake_queues(connection(), Counter(queues))
+        queues = release_resumed_jobs(get_connection(), limit=_UNBLOCKED_AT_ONCE)
+        wake_queues(get_connection(), Counter(queues))
         record(actor, "resume job", names[0], reason=reason)
     return True

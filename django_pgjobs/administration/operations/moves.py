@@ -12,7 +12,7 @@ from django.db import transaction
 from django.db.models import QuerySet
 from django.utils.translation import gettext_noop
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.definition import JobDefinition, queue_problems
 from ...exceptions import OperationError
@@ -34,7 +34,7 @@ from ..renaming import DUPLICATE, plan_renames
 from .reasons import check_reason
 from .redrives import KeyLocked, keys_unlocked
 from .results import Result
-from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
+from .selection import find_batches, retry_locked, wanted_ids, within_reach
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
 
@@ -149,7 +149,7 @@ def _move(
     actor: Actor, ids: list[JobId], queue: str | None, target: JobDefinition | None, reason: str
 ) -> list[FoundForMove]:
     """Move the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         found = list(movable(ids, target).select_for_update(skip_locked=True, no_key=True))
         planned, rows, refused = plan_moves(found, queue, target, taken=set())
         if target and rows:
@@ -158,7 +158,9 @@ def _move(
             JobId(job.pk): job for job in found if job.pk in planned and job.pk not in refused
         }
         if queue:
-            move_jobs(connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue)
+            move_jobs(
+                get_connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue
+            )
         if moved or refused:
             details = {"queue": queue, "job": target and target.name}
             record(
@@ -186,7 +188,7 @@ def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]
         for job in jobs
         if queue
         and find(tenant=job.tenant_id, queue=queue)
-        not in {connection().alias, find(tenant=job.tenant_id, queue=job.queue_name)}
+        not in {get_connection().alias, find(tenant=job.tenant_id, queue=job.queue_name)}
     ]
 
 
@@ -204,7 +206,7 @@ def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
     try:
         with keys_unlocked():
             rename_jobs(
-                connection(),
+                get_connection(),
                 rows,
                 name=target.name,
                 version=target.payload_version,
@@ -217,7 +219,7 @@ def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
 
 def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
     due = (job for job in moved if job.status in {JobStatus.PENDING, JobStatus.BLOCKED})
-    wake_queues(connection(), Counter(queue or job.queue_name for job in due))
+    wake_queues(get_connection(), Counter(queue or job.queue_name for job in due))
 
 
 def _offer_again(moved: Iterable[ActiveJob]) -> None:
@@ -228,8 +230,8 @@ def _offer_again(moved: Iterable[ActiveJob]) -> None:
         JobId(pk) for pk, claim in refusals.values_list("job_id", "claim") if claims[pk] == claim
     ]
     if ids:
-        due = reschedule_jobs(connection(), ids, at=None, delay=None)
-        wake_queues(connection(), Counter(job.queue_name for job in due if job.queue_name))
+        due = reschedule_jobs(get_connection(), ids, at=None, delay=None)
+        wake_queues(get_connection(), Counter(job.queue_name for job in due if job.queue_name))
 
 
 def _gate_of(job: ActiveJob) -> str | None:

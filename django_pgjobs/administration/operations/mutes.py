@@ -6,7 +6,7 @@ from typing import Final
 
 from django.db import connections, transaction
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import family_of
 from ...store.monitoring.mutes import mute_error, unmute_error
 from ..access.actors import Actor, name_of, require
@@ -32,7 +32,7 @@ def mute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     with transaction.atomic(using=settings.database):
         release = settings.current_release
         mute_error(
-            connections[get_settings().database],
+            get_connection(),
             fingerprint,
             muted_by=name_of(actor),
             release=release,

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from django.db import transaction
 
+from ...conf import get_connection
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
 from ...parsing import plain
@@ -17,7 +18,7 @@ from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
-from .selection import connection, retry_locked, wanted_ids, within_reach
+from .selection import retry_locked, wanted_ids, within_reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +62,7 @@ def prioritize(
 
 def _prioritize(actor: Actor, ids: list[JobId], priority: int, reason: str) -> list[AffectedJob]:
     """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    with transaction.atomic(using=connection().alias):
-        found = prioritize_jobs(connection(), ids, priority=priority)
+    with transaction.atomic(using=get_connection().alias):
+        found = prioritize_jobs(get_connection(), ids, priority=priority)
         record_jobs(actor, "change priority", found, reason, priority=priority)
     return found

@@ -8,6 +8,7 @@ from typing import Final
 
 from django.db import transaction
 
+from ...conf import get_connection
 from ...producer.unblocking import cancel_superseded
 from ...store.administer import AffectedJob, purge_jobs
 from ...store.execute import JobId
@@ -17,7 +18,7 @@ from ..all_shards import on_shards_of_jobs
 from ..filters import JobFilter
 from .reasons import check_reason
 from .results import Result
-from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
+from .selection import find_batches, retry_locked, wanted_ids, within_reach
 
 PURGE_JOB: Final = "django_pgjobs.purge_job"
 
@@ -69,8 +70,8 @@ def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterato
 
 def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    with transaction.atomic(using=connection().alias):
-        cancel_superseded(connection(), ids)
-        found = purge_jobs(connection(), ids)
+    with transaction.atomic(using=get_connection().alias):
+        cancel_superseded(get_connection(), ids)
+        found = purge_jobs(get_connection(), ids)
         record_jobs(actor, "purge jobs", found, reason)
     return found

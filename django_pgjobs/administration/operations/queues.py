@@ -9,6 +9,7 @@ from django.db import transaction
 from django.db.models.functions import Now
 from django.utils import timezone
 
+from ...conf import get_connection
 from ...definitions.definition import queue_problems
 from ...exceptions import OperationError
 from ...models import QueueConfig
@@ -18,7 +19,6 @@ from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..all_shards import on_all_shards
 from .reasons import check_reason
-from .selection import connection
 
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
 CHANGE_QUEUE: Final = "django_pgjobs.change_queueconfig"
@@ -50,7 +50,7 @@ def pause(
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
     check_until(until)
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         queue, _ = QueueConfig.objects.select_for_update().get_or_create(queue_name=queue_name)
         if queue.paused:
             return False
@@ -77,12 +77,12 @@ def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
     paused = QueueConfig.objects.filter(pk=queue_name, paused=True)
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         if not paused.update(
             paused=False, paused_at=None, paused_by="", pause_reason="", paused_until=None
         ):
             return False
-        wake_queues(connection(), {queue_name: 1})
+        wake_queues(get_connection(), {queue_name: 1})
         record(actor, "resume queue", queue_name, reason=reason)
     return True
 
@@ -107,7 +107,7 @@ def configure_queue(
     require(actor, CHANGE_QUEUE)
     _check(queue_name, reason)
     values = {name: _read_duration(name, value) for name, value in durations.items()}
-    with transaction.atomic(using=connection().alias):
+    with transaction.atomic(using=get_connection().alias):
         QueueConfig.objects.update_or_create(queue_name=queue_name, defaults=values)
         written = {name: value and str(value) for name, value in values.items()}
         record(actor, action, queue_name, reason=reason, details=written)

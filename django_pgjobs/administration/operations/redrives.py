@@ -11,6 +11,7 @@ from typing import Any, Final, Self, overload
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ...conf import get_connection
 from ...definitions.attempts.context import running_job
 from ...parsing import plain
 from ...producer.after_commit import unblock_after_commit
@@ -32,8 +33,8 @@ from ..all_shards import on_shards_of_jobs
 from ..filters import UnsuccessfulFilter
 from ..throttle import throttled
 from .reasons import check_reason
-from .results import IterableResult
-from .selection import BATCH, connection, find_batches, wanted_ids, within_reach
+from .results import IterableResult, Result
+from .selection import BATCH, find_batches, wanted_ids, within_reach
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
@@ -115,22 +116,24 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     require(actor, REDRIVE_JOB)
     check_reason(reason)
     wanted = wanted_ids(ids)
-    with transaction.atomic(using=connection().alias):
-        hold_cancellations(connection())
+    with transaction.atomic(using=get_connection().alias):
+        hold_cancellations(get_connection())
         chosen = within_reach(actor, wanted)
         # These would only be cancelled again, unless they come back with a parent.
-        unmet = find_unmet(connection(), chosen)
+        unmet = find_unmet(get_connection(), chosen)
         found = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
         redriven = [job for job in found if job.is_redriven]
         # A job that may never run holds no shared key against the dependents.
-        gates = hold_jobs(connection(), [job.id for job in redriven if not job.has_run])
+        gates = hold_jobs(get_connection(), [job.id for job in redriven if not job.has_run])
         dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
         returned = [job.id for job in redriven + dependents]
-        delete_positions(connection(), returned)
-        assign_positions(connection(), sorted(returned))
-        gates += hold_dependents(connection(), returned) + hold_jobs(connection(), returned)
+        delete_positions(get_connection(), returned)
+        assign_positions(get_connection(), sorted(returned))
+        gates += hold_dependents(get_connection(), returned) + hold_jobs(
+            get_connection(), returned
+        )
         unblock_after_commit(gates)
-        wake_queues(connection(), Counter(job.queue_name for job in redriven))
+        wake_queues(get_connection(), Counter(job.queue_name for job in redriven))
         record_jobs(actor, "redrive jobs", redriven + dependents, reason)
     conflicting += [job.id for job in found if not job.is_redriven]
     answered = {*returned, *conflicting}
@@ -152,10 +155,10 @@ def keys_unlocked() -> Iterator[None]:
         KeyLocked: another transaction holds one of the keys. Nothing was written.
     """
     try:
-        with transaction.atomic(using=connection().alias):
-            previous = limit_lock_wait(connection(), timeout=_LOCK_TIMEOUT)
+        with transaction.atomic(using=get_connection().alias):
+            previous = limit_lock_wait(get_connection(), timeout=_LOCK_TIMEOUT)
             yield
-            limit_lock_wait(connection(), timeout=previous)
+            limit_lock_wait(get_connection(), timeout=previous)
     except DatabaseError as error:
         if isinstance(error.__cause__, LockNotAvailable | UniqueViolation):
             raise KeyLocked from error
@@ -169,10 +172,10 @@ class KeyLocked(Exception):
 def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
     """Redrive jobs; one by one if an open transaction holds one of their idempotency keys."""
     caller = running_job()
-    busy = lock_fallbacks(connection(), ids, caller=caller.id if caller else None)
+    busy = lock_fallbacks(get_connection(), ids, caller=caller.id if caller else None)
     try:
         with keys_unlocked():
-            return redrive_jobs(connection(), [job_id for job_id in ids if job_id not in busy])
+            return redrive_jobs(get_connection(), [job_id for job_id in ids if job_id not in busy])
     except KeyLocked:
         pass
     return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []
@@ -186,14 +189,14 @@ def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId
     """
     missed: set[JobId] = set()
     conflicting: list[JobId] = []
-    while behind := find_dependents(connection(), ids, without=missed, limit=MAX_DEPENDENTS):
-        with transaction.atomic(using=connection().alias):
+    while behind := find_dependents(get_connection(), ids, without=missed, limit=MAX_DEPENDENTS):
+        with transaction.atomic(using=get_connection().alias):
             # A job may have been cancelled manually since the search.
             found = [job for job in _redrive_unlocked(behind) if job.is_dependent]
             left = set(behind) - {job.id for job in found if job.is_redriven}
             if not left:
                 return found, conflicting, sorted(missed)
-            transaction.set_rollback(True, using=connection().alias)
+            transaction.set_rollback(True, using=get_connection().alias)
         missed |= left
         conflicting += [job.id for job in found if not job.is_redriven]
     return [], conflicting, sorted(missed)

@@ -7,10 +7,10 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from django.conf import settings as django_settings
-from django.db import connections, transaction
+from django.db import transaction
 from django.db.models.functions import Now
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions, declared
@@ -102,7 +102,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
     conf = get_settings()
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
     with _locked(actor, schedule_id) as schedule:
-        connection, last = connections[get_settings().database], schedule.last_job_id
+        connection, last = get_connection(), schedule.last_job_id
         if (
             last is not None
             and schedule.overlap != Overlap.ALLOW
@@ -191,11 +191,12 @@ def put_schedule(
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
+    row: CronSchedule
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
         on_shard(route_schedule(schedule.name, *route)),
         transaction.atomic(using=get_settings().database),
-        bound_on_server(connections[get_settings().database]),
+        bound_on_server(get_connection()),
     ):
         row, is_new = CronSchedule.objects.select_for_update().get_or_create(
             **key, defaults=written

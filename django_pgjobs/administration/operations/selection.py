@@ -7,9 +7,8 @@ from contextlib import nullcontext
 from typing import Final, TypeVar, cast, overload
 
 from django.db import connections
-from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
 from ...shards import noting_outage, shards_in_reach
 from ...store.administer import (
@@ -56,7 +55,7 @@ def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
     tenants = tenants_of(actor)
     if tenants is None:
         return ids
-    found = set(find_chosen_jobs(connection(), ids, tenants=tenants).ids)
+    found = set(find_chosen_jobs(get_connection(), ids, tenants=tenants).ids)
     return [job_id for job_id in ids if job_id in found]
 
 
@@ -88,7 +87,7 @@ def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
     """
     if wanted is None:
         actor, wanted = None, cast(JobFilter, actor)
-    found = search(connection(), wanted, tenants=tenants_of(actor))
+    found = search(get_connection(), wanted, tenants=tenants_of(actor))
     return sum(len(batch.ids) for batch in found)
 
 
@@ -117,8 +116,3 @@ def retry_locked(
         if not found:
             break
     return answers
-
-
-def connection() -> BaseDatabaseWrapper:
-    """Return Django's connection to the database that has the job tables."""
-    return connections[get_settings().database]

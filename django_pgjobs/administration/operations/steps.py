@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
+from ...conf import get_connection
 from ...definitions.steps.values import name_problem
 from ...exceptions import EnqueueError, OperationError
 from ...producer.messages import encode_message, write_message
@@ -18,7 +19,7 @@ from ..access.audit import record
 from ..access.tenants import is_own
 from .reasons import check_reason
 from .redrives import REDRIVE_JOB, Redrive, redrive
-from .selection import connection, wanted_ids
+from .selection import wanted_ids
 
 MESSAGE_JOB: Final = "django_pgjobs.message_job"
 
@@ -48,8 +49,8 @@ def send_message(
 
 
 def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> bool | None:
-    with transaction.atomic(using=connection().alias):
-        job = find_recipient(connection(), job_id)
+    with transaction.atomic(using=get_connection().alias):
+        job = find_recipient(get_connection(), job_id)
         if job is None or not is_own(actor, job.tenant_id):
             return None
         if is_accepted := write_message(job_id, name, text):
@@ -73,17 +74,17 @@ def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "")
     (wanted,) = wanted_ids([job_id])
     if problem := name_problem(step):
         raise OperationError(problem)
-    with on_shard_of(wanted), transaction.atomic(using=connection().alias):
+    with on_shard_of(wanted), transaction.atomic(using=get_connection().alias):
         done = redrive(actor, [wanted], reason=reason)
         if done.redriven:
-            if not (names := rewind_steps(connection(), wanted, step)):
+            if not (names := rewind_steps(get_connection(), wanted, step)):
                 raise OperationError(f"Job #{wanted} has no step {step!r}.")
             record(
                 actor,
                 "redrive from step",
                 step,
                 ids=[wanted],
-                tenants=find_chosen_jobs(connection(), [wanted], tenants=None).tenants,
+                tenants=find_chosen_jobs(get_connection(), [wanted], tenants=None).tenants,
                 reason=reason,
                 details={"steps": len(names)},
             )

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from django.db import connections, transaction
+from django.db import transaction
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
 from ...store.administer import expire_leases
@@ -66,7 +66,7 @@ def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId
     settings = get_settings()
     with transaction.atomic(using=settings.database):
         ids = expire_leases(
-            connections[settings.database],
+            get_connection(),
             worker_id=worker_id,
             unresponsive_after=settings.unresponsive_after,
             interval=settings.heartbeat_interval,

@@ -12,9 +12,7 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
-from django.db import connections
-
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.arguments.encryption import stored_arguments
 from ...exceptions import PgJobsError
 from ...models import ActiveJob, CompletedJob
@@ -39,7 +37,7 @@ def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[Jo
 
     Those have no arguments, only a copy of the task's meta, which ``scrub`` removes.
     """
-    hooks = find_hook_jobs(connections[get_settings().database], ids)
+    hooks = find_hook_jobs(get_connection(), ids)
     # In this order, a hook that finishes in between is found in the history.
     for model in (ActiveJob, CompletedJob):
         spared = model.objects.filter(pk__in=list(hooks), job_name=SETTLE)
@@ -56,7 +54,7 @@ def keeping_outlines(ids: list[JobId], texts: Collection[str]) -> Iterator[None]
 
     An outline that contains one of the erased ``texts``, as in a task's id, is not kept.
     """
-    hooks = find_hook_jobs(connections[get_settings().database], ids)
+    hooks = find_hook_jobs(get_connection(), ids)
     waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
     parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
     outlines = {job.pk: outline_of(job) for job in CompletedJob.objects.filter(pk__in=parents)}

@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
-from django.db import connections, models
+from django.db import models
 from django.db.models import Exists, F, Func, OuterRef, Q, Value
 from django.db.models.fields.json import KeyTransform
 from django.db.models.functions import Cast
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.payloads import encode
@@ -107,7 +107,7 @@ class Search:
     def find(self, model: type[Any]) -> list[Any]:
         """Return the sorted ids of all rows that contain the person's data."""
         found: set[Any] = set()
-        with bound_on_server(connections[get_settings().database]):
+        with bound_on_server(get_connection()):
             for rows in _windows(within(model.objects.order_by("pk"), self.tenants)):
                 found.update(rows.filter(self._conditions(model)).values_list("pk", flat=True))
                 found.update(self._find_arguments(rows))

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from django.db import connections, models, transaction
+from django.db import models, transaction
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.arguments.dict_order import order_in, order_of, with_order
 from ...definitions.arguments.encryption import (
     decrypt_arguments,
@@ -115,7 +115,7 @@ def _ids(model: type[Any]) -> Iterator[list[int]]:
 
 
 def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
-    connection = connections[get_settings().database]
+    connection = get_connection()
     columns = (
         "pk",
         "payload",
@@ -159,7 +159,7 @@ def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
                 continue
             if after is not None:
                 unchanged = part.objects.filter(pk=row.pk, **{column: before})
-                with bound_on_server(connections[get_settings().database]):
+                with bound_on_server(get_connection()):
                     done.changed += unchanged.update(**{column: after})
                 done.outdated += 1
 

@@ -23,7 +23,7 @@ from celery.signals import worker_process_shutdown
 from django.db import Error, connections
 from kombu.utils import json
 
-from ...conf import PgJobsSettings, get_shards
+from ...conf import PgJobsSettings, first_shard, get_shards
 from ...definitions.arguments.encryption import decrypt_arguments, encrypt_arguments
 from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.sessions import Session, SessionOptions, connect_beside
@@ -45,7 +45,7 @@ _BACKLOG: Final = 50_000
 
 def bus_settings() -> PgJobsSettings:
     """Return the settings of the shard that has the bus."""
-    return next(iter(get_shards().values())).settings
+    return get_shards()[first_shard()].settings
 
 
 def pack(message: Any, exchange: str, routing_key: str, *, is_urgent: bool = True) -> BusMessage:

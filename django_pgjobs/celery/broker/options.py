@@ -13,6 +13,10 @@ from django.core.exceptions import ImproperlyConfigured
 
 logger: Final = logging.getLogger("django_pgjobs")
 
+#: The kinds of exchange that route tasks to queues of jobs, and all that the transport supports.
+ROUTING_EXCHANGES: Final = frozenset({"direct", "topic"})
+EXCHANGES: Final = ROUTING_EXCHANGES | {"fanout"}
+
 PRIORITY_ADVICE: Final = (
     "Set broker_transport_options['priorities'] to 'highest_first' if you come from RabbitMQ, or "
     "to 'lowest_first' if you come from Redis, where 0 runs first."

@@ -10,7 +10,7 @@ from django.db import connections, transaction
 from django.db.models import QuerySet
 
 from ... import operations
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...shards import ask_each
@@ -46,7 +46,7 @@ def task_jobs() -> QuerySet[ActiveJob]:
 
 def jobs_of(task_ids: list[str]) -> QuerySet[ActiveJob]:
     """Return the unfinished jobs of these tasks on the current shard."""
-    ids = find_task_jobs(connections[get_settings().database], task_ids)
+    ids = find_task_jobs(get_connection(), task_ids)
     return ActiveJob.objects.filter(pk__in=ids)
 
 
@@ -79,7 +79,7 @@ def revoke_stamped(stamps: Mapping[str, Any], *, terminate: bool) -> None:
 
 
 def _record(keys: list[str]) -> None:
-    connection = connections[get_settings().database]
+    connection = get_connection()
     revoke_tasks(connection, keys)
     # Each call can delete more than it adds, so the table needs no other upkeep.
     prune_revocations(connection, limit=len(keys) + _BATCH)
@@ -92,7 +92,7 @@ def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
         OperationError: One is running, and this database role may not kill it.
     """
     # With any other role, the worker that claims a job finds the revocation and cancels it.
-    if is_operator := may_cancel(connections[get_settings().database]):
+    if is_operator := may_cancel(get_connection()):
         _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:

@@ -14,7 +14,7 @@ from ...definitions.definition import queue_problems
 from ...definitions.pools import THREADS
 from ...definitions.registry import registry
 from ...exceptions import InvalidHandler
-from ..broker.options import PRIORITY_ADVICE, TransportOptions
+from ..broker.options import EXCHANGES, PRIORITY_ADVICE, ROUTING_EXCHANGES, TransportOptions
 from ..loading import find_app, is_transport_in_settings, load_app, uses_transport
 
 #: The oldest and the newest version of Celery that the tests have run with.
@@ -108,9 +108,9 @@ def _unusable_queues(app: Any) -> Iterator[tuple[str, str]]:
     names += [route.get("queue") for route in _routes(app)]
     for queue in list(app.amqp.queues.values()):
         kind = "direct" if queue.exchange is None else queue.exchange.type
-        if kind in {"direct", "topic"}:
+        if kind in ROUTING_EXCHANGES:
             names.append(queue.name)
-        elif kind != "fanout":
+        elif kind not in EXCHANGES:
             yield f"The queue {queue.name!r} has a {kind} exchange.", "Use a direct or topic one."
     for name in sorted({name for name in names if isinstance(name, str)}):
         for problem in queue_problems(name):

@@ -14,7 +14,7 @@ from ...definitions.pools import THREADS
 from ...definitions.registry import registry
 from ...exceptions import InvalidHandler
 from .. import internals
-from ..broker.options import PRIORITY_ADVICE, TransportOptions
+from ..broker.options import EXCHANGES, PRIORITY_ADVICE, TransportOptions
 from ..broker.sending import MAX_ATTEMPTS
 from ..running.definitions import definition_of, pool_of
 from . import traps
@@ -151,5 +151,5 @@ def _unsupported_settings(app: Any) -> Iterator[str]:
     if conf.task_protocol == 1:
         yield "task_protocol = 1"
     for queue in app.amqp.queues.values():
-        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic", "fanout"}:
+        if queue.exchange is not None and queue.exchange.type not in EXCHANGES:
             yield f"the {queue.exchange.type} exchange {queue.exchange.name!r}"

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from django.db import connections
-
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import LeaseLost
 from ...store.cursors import save_cursor, take_cursor
 from ..arguments.payloads import decode_value, encode_bounded
@@ -21,7 +19,7 @@ def cursor_of(job_id: int, fence_token: int) -> Any:
     Raises:
         LeaseLost: this attempt no longer owns the job.
     """
-    found = take_cursor(connections[get_settings().database], job_id, fence_token)
+    found = take_cursor(get_connection(), job_id, fence_token)
     if not found:
         raise _lost(job_id, fence_token)
     return None if found[0] is None else decode_value(found[0])
@@ -34,9 +32,8 @@ def move_cursor(job_id: int, fence_token: int, value: Any) -> None:
         LeaseLost: this attempt no longer owns the job. The transaction must be rolled back.
         InvalidPayload: the value cannot be stored, or is too large.
     """
-    settings = get_settings()
-    connection = connections[settings.database]
-    limit = max(MAX_CURSOR_BYTES, settings.max_payload_bytes)
+    connection = get_connection()
+    limit = max(MAX_CURSOR_BYTES, get_settings().max_payload_bytes)
     text = encode_bounded(value, "cursor", limit, "that a cursor may take")
     if save_cursor(connection, job_id, fence_token, text):
         return

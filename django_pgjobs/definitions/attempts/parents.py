@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from django.db import connections
-
-from ...conf import get_settings
+from ...conf import get_connection
 from ...store.gates.dependencies import EndedParent, read_parents
 from ..arguments.payloads import decode_value
 
@@ -17,7 +15,7 @@ def parents_of(job_id: int) -> list[EndedParent]:
     Raises:
         LookupError: one of them is no longer in the history.
     """
-    parents = read_parents(connections[get_settings().database], job_id)
+    parents = read_parents(get_connection(), job_id)
     for parent in parents:
         if parent.status is None:
             raise LookupError(

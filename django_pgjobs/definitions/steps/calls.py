@@ -23,7 +23,7 @@ from ...store.steps import Step
 from ..attempts.errors import class_path
 from ..attempts.timeouts import interruptible, uninterruptible
 from ..registry import registry
-from ..retries import Backoff, BackoffPolicy, chosen_delay, may_succeed
+from ..retries import Backoff, BackoffPolicy, chosen_delay, longest_backoff, may_succeed
 from .journal import Journal
 from .values import encode_limited
 
@@ -136,8 +136,7 @@ class Call:
             return delay
         if not isinstance(policy, Backoff):
             policy = Backoff(base=get_settings().backoff_base, cap=get_settings().backoff_cap)
-        longest = policy.base.total_seconds() * 2 ** (min(tries, 30) - 1)
-        return timedelta(seconds=random.uniform(0, min(longest, policy.cap.total_seconds())))  # noqa: S311
+        return longest_backoff(policy.base, policy.cap, tries) * random.random()  # noqa: S311
 
 
 async def _complete(record: Awaitable[Step]) -> Step:

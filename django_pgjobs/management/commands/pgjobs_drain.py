@@ -7,10 +7,10 @@ from time import sleep
 from typing import Any, Final
 
 from django.core.management.base import CommandError
-from django.db import connections, models
+from django.db import models
 
 from ...administration.operations.workers import drain_worker, resume_worker
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
 from ...observability.database.schema import require_schema
@@ -108,10 +108,8 @@ def _wait_for(ids: list[str]) -> None:
 
 
 def _workers() -> list[WorkerRow]:
-    settings = get_settings()
-    connection = connections[settings.database]
     return list_workers(
-        connection, unresponsive_after=settings.unresponsive_after, limit=_MAX_WORKERS
+        get_connection(), unresponsive_after=get_settings().unresponsive_after, limit=_MAX_WORKERS
     )
 
 

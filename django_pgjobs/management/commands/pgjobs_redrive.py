@@ -7,7 +7,8 @@ from typing import Any
 
 from ...administration.operations import Redrive
 from ...administration.operations.forecasts import CANCELLED_AGAIN, KEY_HELD, foresee_redrive
-from ...administration.operations.selection import BATCH, batched, connection
+from ...administration.operations.selection import BATCH, batched
+from ...conf import get_connection
 from ...store.gates.dependencies import find_unmet
 from ..arguments import above_zero, add_period_options
 from ..job_selection import MatchingCommand, list_reasons
@@ -45,6 +46,6 @@ class Command(MatchingCommand[Redrive]):
         ):
             reasons = dict(foresee_redrive(batched(ids, BATCH)))
             lines += list_reasons(label, ((pk, reasons.get(pk, default)) for pk in ids))
-        unmet = find_unmet(connection(), done.redriven + done.dependents, manual=True)
+        unmet = find_unmet(get_connection(), done.redriven + done.dependents, manual=True)
         lines += list_reasons("note", ((pk, CANCELLED_AGAIN) for pk in unmet))
         self.write(done, lines, options)

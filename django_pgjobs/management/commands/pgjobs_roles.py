@@ -6,9 +6,8 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import CommandError
-from django.db import connections
 
-from ...conf import get_settings
+from ...conf import get_connection
 from ...observability.database.schema import require_schema
 from ..role_script import ROLES, role_script
 from ..shard_command import ShardCommand
@@ -39,7 +38,5 @@ class Command(ShardCommand):
             if "," in name:
                 raise CommandError(f"--{role} takes one role, not {name!r}. Run it for each.")
         require_schema()
-        script = role_script(
-            connections[get_settings().database], names, has_row_security=options["row_security"]
-        )
+        script = role_script(get_connection(), names, has_row_security=options["row_security"])
         self.stdout.write(script)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.db import connections
 from django.db.models import Count
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...models import ActiveJob
 from ...observability.database.schema import require_schema
 from ...observability.durations import duration
@@ -26,7 +25,7 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         settings = get_settings()
         require_schema(settings.database)
-        connection = connections[settings.database]
+        connection = get_connection()
         histories = {history.queue_name: history for history in read_history(connection)}
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
         held = ActiveJob.objects.filter(held_by__isnull=False)

@@ -54,6 +54,6 @@ class Check:
     findings: tuple[Finding, ...] = ()
 
 
-def grouped(count: int) -> str:
+def grouped(count: float) -> str:
     """Format a number with thousands separators."""
     return number_format(count, force_grouping=True)

@@ -7,14 +7,13 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from django.db import connections
 from django.db.models import QuerySet
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ...store.execute import Executor
@@ -72,7 +71,7 @@ def take_snapshot(
 ) -> Snapshot:
     """Read everything that can keep a job from being claimed."""
     settings = get_settings()
-    connection = connections[settings.database]
+    connection = get_connection()
     attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
     declared = Breaker.objects.filter(keyed_by=None)
     with read_only(connection):

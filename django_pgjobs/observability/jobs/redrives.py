@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from django.db import connections
 from django.utils.translation import gettext as _
 
 from ...administration.operations import forecasts
-from ...conf import get_settings
+from ...conf import get_connection
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob
@@ -89,7 +88,7 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 
 def explain_refusal(job: BaseJob) -> str:
     """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
-    connection = connections[get_settings().database]
+    connection = get_connection()
     check = next(iter(check_redrives(connection, [JobId(job.pk)])), None)
     if check is None:
         return ""
@@ -122,5 +121,5 @@ def find_failed_parent(job: BaseJob) -> int | None:
     """Return the id of a job whose failure has cancelled this one, and still would."""
     if job.status != JobStatus.CANCELLED:
         return None
-    failed = find_unmet(connections[get_settings().database], [job.pk], manual=True)
+    failed = find_unmet(get_connection(), [job.pk], manual=True)
     return next(iter(failed.values()), None)

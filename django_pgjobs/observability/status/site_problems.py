@@ -17,7 +17,7 @@ from ...store.maintenance.database_state import DatabaseState, ServerState
 from ...store.monitoring.gates import HeldJobs
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import Failures
-from ...store.monitoring.workers import UnresponsiveWorker, Vitals
+from ...store.monitoring.workers import OVERDUE_AT_MOST, UnresponsiveWorker, Vitals
 from ...store.schedules import LateSchedule
 from ..database.findings import grouped
 from ..database.server_checks import STALE_AFTER, check_locks, check_server
@@ -30,9 +30,8 @@ from .problems import Kind, Problem, Subject, counted, describe, key_of
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
 _NAMED: Final = 3
 
-#: The most rows to count in a default partition, and the bound in read_vitals.sql.
+#: The most rows to count in a default partition.
 STRAYS_AT_MOST: Final = 1_000
-_OVERDUE_AT_MOST: Final = 1_000
 
 #: Outlasts a default lease, and the time between two checks of the database.
 _GRACE: Final = timedelta(seconds=90)
@@ -61,7 +60,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
             vitals.overdue,
         )
         yield describe(
-            text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= _OVERDUE_AT_MOST)},
+            text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= OVERDUE_AT_MOST)},
             _("Check that a worker or the maintenance process is running, and read its log."),
             kind=Kind.OVERDUE_JOBS,
             cause=Kind.MAINTENANCE,

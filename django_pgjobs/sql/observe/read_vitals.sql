@@ -1,8 +1,9 @@
 -- read_vitals: read the vital signs of workers, maintenance and leases.
 --
 -- lost_after  interval  ignore a worker or leader that was last seen longer ago than this
+-- most        integer   the most overdue jobs to count
 --
--- Returns one row; see Vitals for the columns. `overdue` counts up to 1,000 jobs that have been due for more than
+-- Returns one row; see Vitals for the columns. `overdue` counts up to `most` jobs that have been due for more than
 -- ten seconds.
 -- Index   jobs_active_running, jobs_active_waiting
 SELECT (
@@ -31,6 +32,6 @@ SELECT (
             WHERE jobs_active.status IN ('scheduled', 'failed', 'retryable')
                 AND jobs_active.scheduled_at < statement_timestamp() - interval '10 seconds'
             ORDER BY jobs_active.scheduled_at
-            LIMIT 1000
+            LIMIT %(most)s::integer
         ) AS due
     ) AS overdue

@@ -5,11 +5,26 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Final
 
+from ...conf.values import PgJobsSettings
 from ..execute import Executor, JobId, fetch_rows, run
 from ..maintenance.partitions import CLOCK_SKEW
 from .queues import TARGET
 from .transactions import read_now
+
+TENANTS_AT_MOST: Final = 50
+
+#: Each tenant's pending jobs are counted up to this number.
+PENDING_AT_MOST: Final = 2_000
+
+#: The most (queue, tenant) pairs to visit.
+_WALKED: Final = 2_000
+
+#: The period of history to read, the most dead jobs to count in it, and the sample per tenant.
+_WITHIN: Final = timedelta(hours=1)
+_DEAD_AT_MOST: Final = 10_000
+_SAMPLED: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,29 +228,24 @@ def list_workers(
 
 
 def list_tenants(
-    connection: Executor,
-    *,
-    walked: int,
-    counted: int,
-    within: timedelta,
-    most: int,
-    sampled: int,
-    default_weight: int,
-    limit: int,
-    tenants: Collection[int] | None = None,
+    connection: Executor, settings: PgJobsSettings, tenants: Collection[int] | None = None
 ) -> list[TenantRow]:
-    """Return the tenants that have jobs. See sql/observe/list_tenants.sql."""
+    """Return the tenants with jobs, longest waiting first. See sql/observe/list_tenants.sql.
+
+    Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
+    times come from each tenant's latest jobs in the history.
+    """
     params = {
         "tenants": None if tenants is None else sorted(tenants),
         "target": TARGET,
-        "walked": walked,
-        "counted": counted,
-        "since": read_now(connection) - within,
-        "within": within,
-        "most": most,
-        "sampled": sampled,
-        "default_weight": default_weight,
-        "limit": limit,
+        "walked": _WALKED,
+        "counted": PENDING_AT_MOST,
+        "since": read_now(connection) - _WITHIN,
+        "within": _WITHIN,
+        "most": _DEAD_AT_MOST,
+        "sampled": _SAMPLED,
+        "default_weight": settings.default_quota_weight,
+        "limit": TENANTS_AT_MOST,
     }
     return fetch_rows(connection, "observe/list_tenants", params, TenantRow)
 

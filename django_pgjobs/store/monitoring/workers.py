@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Final
 
 from ..execute import Executor, fetch_rows
+
+#: Where the count of overdue jobs stops.
+OVERDUE_AT_MOST: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,5 +63,6 @@ def list_unresponsive_workers(
 
 def read_vitals(connection: Executor, *, lost_after: timedelta) -> Vitals:
     """Return the vital signs of the deployment. See sql/observe/read_vitals.sql."""
-    (vitals,) = fetch_rows(connection, "observe/read_vitals", {"lost_after": lost_after}, Vitals)
+    params = {"lost_after": lost_after, "most": OVERDUE_AT_MOST}
+    (vitals,) = fetch_rows(connection, "observe/read_vitals", params, Vitals)
     return vitals
