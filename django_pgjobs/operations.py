@@ -49,7 +49,7 @@ from .administration.operations import (
     steps,
     workers,
 )
-from .administration.operations.children import cancel_with_children
+from .administration.operations.cancellations import cancel_with_children
 from .administration.operations.erasure import Erasure, Person
 from .administration.operations.moves import JobMove
 from .administration.operations.priorities import Prioritization

@@ -21,11 +21,10 @@ from ..administration.operations import REDRIVE_JOB
 from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..conf import get_settings
 from ..observability.durations import age_of
+from ..observability.errors import is_muted
 from ..observability.status.health import DEAD_WITHIN
-from ..observability.status.mutes import is_muted
 from ..shards import on_shard
-from ..store.monitoring.errors import ErrorGroup, read_error_groups
-from ..store.monitoring.mutes import list_muted_errors
+from ..store.monitoring.errors import ErrorGroup, list_muted_errors, read_error_groups
 from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url

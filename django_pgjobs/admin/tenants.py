@@ -13,7 +13,7 @@ from ..conf import get_connection, get_settings
 from ..models import TenantConfig
 from ..store.shards.ids import list_held_tenants
 from .common.base import BIGINT, ConfigAdmin
-from .common.integer_field import IntegerField, count_field
+from .common.fields import IntegerField, count_field
 from .common.lists import ListPage
 from .lazy import views
 

@@ -22,10 +22,9 @@ from .jobs import list_page as job_list
 from .jobs import search, tables
 from .overview import page as overview
 from .queues import detail_page as queue_detail
-from .queues import list_page as queue_list
 from .queues import pauses as queue_pauses
+from .queues import rows as queue_list
 from .schedules import list_page as schedule_list
-from .schedules import pauses as schedule_pauses
 from .steps import actions as step_actions
 
 __all__ = [
@@ -57,7 +56,6 @@ __all__ = [
     "queue_statistics",
     "queues",
     "schedule_list",
-    "schedule_pauses",
     "schedules",
     "search",
     "step_actions",

@@ -17,12 +17,11 @@ from ..observability.durations import duration
 from ..states import JobStatus
 from ..store.monitoring.lists import WorkerRow, list_workers
 from ..store.monitoring.workers import read_vitals
-from .common.slots import Slots, slots_of
 from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .jobs.lists import BY_STATUS
 from .jobs.tables import visible_jobs
-from .overview.hosts import claiming_workers, workers_with_liveness
+from .overview.hosts import Slots, claiming_workers, slots_of, workers_with_liveness
 from .workers import JobWorkerAdmin
 
 _WORKERS_AT_MOST: Final = 500

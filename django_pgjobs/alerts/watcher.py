@@ -29,16 +29,17 @@ from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings, get_shards
 from ..observability.database.schema import first_line
+from ..observability.status.causes import capped
 from ..observability.status.disruptions import find_write_problem
-from ..observability.status.health import read_symptoms
-from ..observability.status.problems import Kind, Problem
+from ..observability.status.health import READ_AT_MOST, Symptoms, read_symptoms
+from ..observability.status.lateness import GATES_EACH
+from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from .alert import Alert
 from .channels import channels_of, request
 from .couriers import Courier, start_call
-from .coverage import ongoing_keys, problems_to_alert
 from .ledger import Ledger
 
 logger = logging.getLogger("django_pgjobs.alerts")
@@ -55,6 +56,9 @@ _SHORTEST_TERM: Final = timedelta(seconds=5)
 
 #: How many seconds a delivery in flight gets when the process stops.
 _LAST_DELIVERY: Final = 2.0
+
+#: This many problems of one kind get an alert each. The others share one.
+_ALERTS_AT_MOST: Final = 50
 
 
 class Watcher:
@@ -258,3 +262,30 @@ def alert_threads(shards: Iterable[PgJobsSettings]) -> Iterator[None]:
             watcher.stop()
         for thread in threads:
             thread.join(2 * _LAST_DELIVERY)
+
+
+def problems_to_alert(symptoms: Symptoms) -> list[Problem]:
+    """Return the causes. Each one continues while its kind can't be read completely.
+
+    Otherwise a bound on the check could cause a false recovery.
+    """
+    return [
+        replace(one, sequels=(*one.sequels, key_of("unread", one.kind)))
+        for one in capped(symptoms.causes, _ALERTS_AT_MOST)
+    ]
+
+
+def ongoing_keys(symptoms: Symptoms) -> frozenset[str]:
+    """Return the keys of what is still wrong, and of the kinds whose reading reached its bound."""
+    losses = symptoms.losses
+    unexpected = (one.jobs for one in losses.expired if one.job_name not in losses.expected)
+    is_cut_off = {
+        Kind.DEAD_JOBS: sum(one.jobs for one in symptoms.dead) >= COUNT_AT_MOST,
+        Kind.EXPIRED_JOBS: sum(unexpected) >= COUNT_AT_MOST,
+        Kind.UNKNOWN_JOB: len(symptoms.refused) >= READ_AT_MOST,
+        Kind.UNRESPONSIVE_WORKER: len(symptoms.silent) >= READ_AT_MOST,
+        Kind.LATE_SCHEDULE: len(symptoms.late) >= READ_AT_MOST,
+        Kind.FAILING: len(symptoms.backlog.failures) >= GATES_EACH,
+        Kind.SKIPPED_SCHEDULE: len(symptoms.backlog.skipped) >= GATES_EACH,
+    }
+    return symptoms.ongoing | {key_of("unread", kind) for kind in is_cut_off if is_cut_off[kind]}

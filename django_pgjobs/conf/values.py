@@ -11,9 +11,14 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 from ..suggestions import suggest
-from .alerts import check_alerts
 from .reading import read_settings
-from .validation import LONGEST_DURATION, MAX_RELEASE_LENGTH, check_fields, check_values
+from .validation import (
+    LONGEST_DURATION,
+    MAX_RELEASE_LENGTH,
+    check_alerts,
+    check_fields,
+    check_values,
+)
 
 #: Environment variables that name the deployed version. The first one that is set is used.
 _RELEASE_VARIABLES: Final = (

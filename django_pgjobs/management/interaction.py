@@ -1,8 +1,10 @@
-"""What commands do for a person at a terminal: confirmation, a progress bar and Ctrl-C."""
+"""The person at the terminal: their account, confirmation, a progress bar and Ctrl-C."""
 
 from __future__ import annotations
 
+import getpass
 import signal
+import socket
 import threading
 from argparse import ArgumentParser
 from collections.abc import Iterator
@@ -12,6 +14,7 @@ from typing import Final
 
 from django.core.management.base import CommandError, OutputWrapper
 
+from ..administration.access.system_actors import SystemActor
 from ..terminal import progress_listener
 
 _BAR_WIDTH: Final = 20
@@ -95,3 +98,13 @@ def uninterrupted() -> Iterator[None]:
 
 def _restore_interrupt() -> object:
     return signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+def shell_user() -> SystemActor:
+    """Return the operating system's user as an actor with all permissions."""
+    try:
+        name = getpass.getuser()
+    except (KeyError, OSError):
+        # A container may run under a numeric user id that has no name.
+        name = "somebody"
+    return SystemActor(name=f"{name}@{socket.gethostname()}")

@@ -21,18 +21,16 @@ from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, Un
 from ..administration.operations import count_matching
 from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
-from ..administration.operations.selection import BATCH, find_batches
-from ..administration.throttle import throttled
+from ..administration.operations.selection import BATCH, find_batches, throttled
 from ..models import ActiveJob
 from ..observability.database.schema import require_schema
 from ..states import FINAL
 from ..store.execute import JobId
 from ..terminal import note_progress
 from .arguments import add_ids_argument, add_job_filter_options, add_reason_option, check_period
-from .interaction import add_no_input_option, showing_progress, uninterrupted
+from .interaction import add_no_input_option, shell_user, showing_progress, uninterrupted
 from .names import check_queues, find_unknown_ids, list_ids, refuse_unknown_ids, resolve_jobs
 from .shard_command import ShardCommand
-from .shell_user import shell_user
 
 Result = TypeVar("Result")
 

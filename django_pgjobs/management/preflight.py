@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from functools import partial
 from threading import Event, Thread
@@ -18,7 +18,6 @@ from ..adapters.psycopg import TIMEOUTS
 from ..administration.cron.declared_schedules import compare
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
-from ..observability.database.connections import explain_shortage
 from ..observability.database.schema import (
     command_error_for,
     explain_unusable,
@@ -26,7 +25,7 @@ from ..observability.database.schema import (
 )
 from ..shards import on_shard
 from ..store.connections.sessions import SessionOptions, connect
-from ..store.monitoring.server import read_backend, read_connection_limits
+from ..store.monitoring.server import ConnectionLimit, read_backend, read_connection_limits
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -39,6 +38,12 @@ _RESPONSE_TIMEOUT: Final = 60.0
 
 #: Seconds between checks for a signal.
 _POLL_EVERY: Final = 0.2
+
+_LIMITS = {
+    "server": "max_connections (minus the connections reserved for superusers)",
+    "database": "the CONNECTION LIMIT of the database",
+    "role": "the CONNECTION LIMIT of the role",
+}
 
 
 def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
@@ -168,3 +173,14 @@ def _pause(seconds: float, is_stopped: Callable[[], bool]) -> None:
     deadline = monotonic() + seconds
     while monotonic() < deadline and not is_stopped():
         Event().wait(_POLL_EVERY)
+
+
+def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str]:
+    """Return a message for each limit that leaves fewer than ``needed`` connections free."""
+    return [
+        f"The worker needs up to {needed} connections, but {_LIMITS[limit.holder]} allows "
+        f"{limit.allowed}, and {limit.in_use} are in use. Lower its concurrency, raise the limit, "
+        "or use a pooler."
+        for limit in limits
+        if needed > limit.allowed - limit.in_use
+    ]

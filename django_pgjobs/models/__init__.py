@@ -13,18 +13,13 @@ from . import (  # noqa: F401 - registers their models
     job_names,
     steps,
 )
-from .audit import AuditEntry
-from .batches import JobBatch
-from .breakers import Breaker
-from .bulk_acts import BulkAct
-from .config import QueueConfig, TenantConfig
-from .cursors import JobCursor
-from .database import DatabaseState
+from .audit import AuditEntry, BulkAct
+from .config import QueueConfig, Quota, TenantConfig
+from .gates import Breaker, JobBatch, Limit
 from .jobs import ActiveJob, CompletedJob, JobAttempt, JobHistory, JobQuerySet
-from .limits import Limit
-from .quotas import Quota
 from .schedules import CronSchedule
-from .workers import JobWorker
+from .steps import JobCursor
+from .workers import DatabaseState, JobWorker
 
 __all__ = [
     "ActiveJob",

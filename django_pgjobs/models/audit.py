@@ -1,4 +1,4 @@
-"""Model of the audit log."""
+"""Models of the audit log, and of the bulk actions that its entries request."""
 
 from __future__ import annotations
 
@@ -34,3 +34,38 @@ class AuditEntry(models.Model):
 
     def __str__(self) -> str:
         return f"{self.actor}: {self.act} {self.subject}".rstrip()
+
+
+class BulkAct(models.Model):
+    """An action on many jobs, with its progress."""
+
+    id = models.BigIntegerField(_("id"), primary_key=True)
+    act = models.TextField(_("action"))
+    asked_at = models.DateTimeField(_("requested at"), db_default=Now())
+    asked_by = models.TextField(_("requested by"))
+    reason = models.TextField(_("reason"))
+    wanted = models.JSONField(_("filter"))
+    options = models.JSONField(_("options"), default=dict)
+    tenants = IdListField(_("tenants"), null=True)
+    rate = models.FloatField(_("jobs per second"), null=True)
+    trial = models.IntegerField(_("trial size"), default=0)
+    tolerance = models.FloatField(_("tolerance"), null=True)
+    total = models.IntegerField(_("total"))
+    until_id = models.BigIntegerField(_("until id"))
+    after_id = models.BigIntegerField(_("after id"), default=0)
+    done = models.IntegerField(_("done"), default=0)
+    skipped = models.IntegerField(_("skipped"), default=0)
+    watched = IdListField(_("watched"), default=list)
+    stepped_at = models.DateTimeField(_("last batch at"), db_default=Now())
+    ended_at = models.DateTimeField(_("finished at"), null=True)
+    stopped = models.JSONField(_("stop reason"), default=dict)
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "bulk_acts"
+        verbose_name = _("bulk action")
+        verbose_name_plural = _("bulk actions")
+
+    def __str__(self) -> str:
+        return f"{self.act} ({self.done}/{self.total})"

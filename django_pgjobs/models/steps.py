@@ -1,13 +1,19 @@
-"""Models of the steps of jobs and of their messages. See migrations/sql/0010_steps.up.sql."""
+"""Models of a job's cursor, steps and messages. See migrations/sql/0010_steps.up.sql."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
 from django.db import models
+from django.db.models import Case, OuterRef, Q, QuerySet, Subquery, Value, When
+from django.db.models.lookups import IsNull
+from django.utils.translation import gettext_lazy as _
 
 from ..fields import InstantField
+from ..states import JobStatus
 from .internal import InternalModel
+from .jobs import ActiveJob
+from .manager import AliasManager
 
 
 class JobStep(InternalModel):
@@ -60,3 +66,49 @@ VALUE_COLUMNS: Final[list[tuple[type[Any], str]]] = [
     (JobStep, "error"),
     (JobMessage, "payload"),
 ]
+
+
+class JobCursor(models.Model):
+    """The checkpoint that a job's handler saved last."""
+
+    job_id = models.BigIntegerField(_("job id"), primary_key=True)
+    fence_token = models.BigIntegerField(_("fence token"))
+    cursor = models.JSONField(_("cursor"), null=True)
+    after_step = models.IntegerField(null=True)
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "job_cursors"
+        verbose_name = _("cursor")
+        verbose_name_plural = _("cursors")
+
+    def __str__(self) -> str:
+        return f"cursor of job {self.pk}"
+
+
+def current_waits(**lookups: Any) -> QuerySet[JobStep]:
+    """Return the matching steps that their jobs are suspended at. See sql/fragments/waits.sql."""
+    job = ActiveJob.objects.filter(pk=OuterRef("job_id"), status=JobStatus.RETRYABLE)
+    steps = JobStep.objects.filter(finished_at=None, claim=Subquery(job.values("claims")[:1]))
+    return steps.filter(**lookups)
+
+
+def is_waiting() -> Q:
+    """Return the condition that a job is suspended at a wait."""
+    # Unlike EXISTS, this is never planned as a scan of all steps.
+    wait = Subquery(current_waits(job_id=OuterRef("pk")).values("job_id")[:1])
+    return Q(IsNull(wait, False))
+
+
+def steps_with_status(job_id: int) -> QuerySet[Any]:
+    """Return a job's steps in order, each with the ``status`` that ``StepState`` describes."""
+    status = Case(
+        When(error__isnull=False, then=Value("failed")),
+        When(timed_out=True, then=Value("timed_out")),
+        When(finished_at__isnull=False, then=Value("finished")),
+        When(name__in=current_waits(job_id=job_id).values("name"), then=Value("waiting")),
+        default=Value("unfinished"),
+    )
+    steps: QuerySet[Any] = JobStep.objects.filter(job_id=job_id).annotate(status=status)
+    return steps.order_by("position")

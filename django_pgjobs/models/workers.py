@@ -1,4 +1,4 @@
-"""Model of the list of workers."""
+"""Models of what processes report: the list of workers, and the state of the database."""
 
 from __future__ import annotations
 
@@ -45,3 +45,21 @@ class JobWorker(models.Model):
         """Return how many more jobs from a queue could start, as of the last heartbeat."""
         in_all_pools = max(0, self.concurrency - self.running)
         return int(self.slots.get(queue, {}).get("free", in_all_pools))
+
+
+class DatabaseState(models.Model):
+    """The result of the latest database health check. The table has a single row."""
+
+    id = models.SmallIntegerField(_("id"), primary_key=True, default=1)
+    read_at = models.DateTimeField(_("read at"))
+    facts = models.JSONField(_("facts"))
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "database_state"
+        verbose_name = _("database health")
+        verbose_name_plural = _("database health")
+
+    def __str__(self) -> str:
+        return f"as of {self.read_at}"

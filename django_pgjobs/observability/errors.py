@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import timedelta
+from typing import Final
 
 from ..conf import get_connection
+from ..definitions.attempts.errors import family_of
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
+
+_TIMES_AS_MANY: Final = 10
 
 
 def error_groups(
@@ -51,3 +55,13 @@ def error_groups(
     fingerprints = [group.fingerprint for group in groups]
     counts = count_failed_jobs(connection, fingerprints, within=within, job=job, tenants=tenants)
     return [replace(group, jobs=jobs) for group, jobs in zip(groups, counts, strict=True)]
+
+
+def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bool:
+    """Return whether an error group is still muted: its dead jobs have not grown tenfold.
+
+    ``dead`` is the group's current count of recently dead jobs. ``muted`` maps each fingerprint
+    that was muted in this release to its count at that time.
+    """
+    before = muted.get(fingerprint or "", muted.get(family_of(fingerprint or "")))
+    return before is not None and dead < _TIMES_AS_MANY * max(before, 1)

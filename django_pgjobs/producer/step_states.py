@@ -42,7 +42,7 @@ class StepState:
 def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
     """Return the matching steps of a job, in the order in which it reached them."""
     # Models aren't loaded yet when this module is imported.
-    from ..models.waits import steps_with_status  # noqa: PLC0415
+    from ..models.steps import steps_with_status  # noqa: PLC0415
 
     with on_shard_of(job_id):
         return [

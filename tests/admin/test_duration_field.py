@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from django import forms
 
-from django_pgjobs.admin.common.duration_field import ShortDurationField
+from django_pgjobs.admin.common.fields import ShortDurationField
 
 FIELD = ShortDurationField(required=False)
 

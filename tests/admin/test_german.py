@@ -13,7 +13,7 @@ from django.utils import translation
 
 from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.filters import UnsuccessfulFilter
-from django_pgjobs.definitions.gates.breaker_states import due_change
+from django_pgjobs.definitions.gates.breakers import due_change
 from django_pgjobs.models import AuditEntry, Breaker, BulkAct
 from django_pgjobs.observability.jobs.holds import reason_of
 from django_pgjobs.store.breakers import read_breakers

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from django.urls import reverse
 
-from django_pgjobs.admin.gates.batch_progress import BatchLine
+from django_pgjobs.admin.gates.batch_pages import BatchLine
 from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.store.monitoring.lists import list_batches

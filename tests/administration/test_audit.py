@@ -32,7 +32,7 @@ from django_pgjobs.administration import (
 )
 from django_pgjobs.administration.access.audit import record
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
-from django_pgjobs.administration.operations import children, steps
+from django_pgjobs.administration.operations import cancellations, steps
 from django_pgjobs.models import AuditEntry
 from django_pgjobs.models.steps import JobStep
 from tests import factories
@@ -73,7 +73,7 @@ def redrive_from_step(actor):
 #: A call to every function that changes something on behalf of an actor.
 ACTS = {
     "cancel": lambda who: operations.cancel(who, [factories.pending_job().pk]),
-    "cancel_with_children": lambda who: children.cancel_with_children(
+    "cancel_with_children": lambda who: cancellations.cancel_with_children(
         who, [factories.pending_job().pk]
     ),
     "cancel_matching": lambda who: (
@@ -171,6 +171,7 @@ READS = {
     "attribution",
     "name_of",
     "record",
+    "record_jobs",
 }
 
 

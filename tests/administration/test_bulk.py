@@ -10,7 +10,7 @@ from django.contrib.auth import get_user_model
 from django_pgjobs.administration import filters, operations
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import Cancellation, Redrive
-from django_pgjobs.administration.throttle import throttled
+from django_pgjobs.administration.operations.selection import throttled
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.waking import awake

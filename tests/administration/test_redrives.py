@@ -13,7 +13,7 @@ from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, operations, signals
 from django_pgjobs.administration.operations import iter_redrives
-from django_pgjobs.definitions.attempts.parents import parents_of
+from django_pgjobs.definitions.attempts.context import parents_of
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.administer import keep_cancelled

@@ -7,8 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.alerts.coverage import ongoing_keys, problems_to_alert
 from django_pgjobs.alerts.ledger import Ledger
+from django_pgjobs.alerts.watcher import ongoing_keys, problems_to_alert
 from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_symptoms
 from django_pgjobs.observability.status.problems import COUNT_AT_MOST, Kind

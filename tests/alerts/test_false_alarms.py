@@ -6,9 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.alerts.coverage import ongoing_keys, problems_to_alert
 from django_pgjobs.alerts.ledger import Ledger
-from django_pgjobs.alerts.watcher import Watcher
+from django_pgjobs.alerts.watcher import Watcher, ongoing_keys, problems_to_alert
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability.status import health, lateness

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.celery.moving.expressions import expression_of
+from django_pgjobs.celery.moving.periodic_tasks import expression_of
 from django_pgjobs.definitions.schedules.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.definitions.gates.breaker_states import due_change
+from django_pgjobs.definitions.gates.breakers import due_change
 from django_pgjobs.store.breakers import BreakerState
 
 MINUTE = timedelta(minutes=1)

@@ -80,7 +80,7 @@ def test_finished_batches_are_reported_after_ctrl_c(monkeypatch):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(
-        "django_pgjobs.administration.throttle.throttled.__kwdefaults__",
+        "django_pgjobs.administration.operations.selection.throttled.__kwdefaults__",
         {"clock": lambda: 0.0, "wait": give_up},
     )
     out = io.StringIO()

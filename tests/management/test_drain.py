@@ -10,7 +10,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import connections
 
-from django_pgjobs.management.shell_user import shell_user
+from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import AuditEntry, JobWorker
 from tests import factories
 

@@ -21,7 +21,7 @@ from django_pgjobs.models.steps import JobStep
 from django_pgjobs.observability.status.health import read_symptoms
 from django_pgjobs.observability.status.health_report import report_health
 from django_pgjobs.store.maintenance.upkeep import record_worker
-from django_pgjobs.store.monitoring.disruptions import read_server_mode
+from django_pgjobs.store.monitoring.server import read_server_mode
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.clock import make_older
 from tests import factories

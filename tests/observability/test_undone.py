@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, JobAttempt
-from django_pgjobs.models.cursors import JobCursor
+from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.observability.status import losses
 from django_pgjobs.observability.status.health import read_problems_of_tenants

@@ -23,9 +23,9 @@ from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.management.shell_user import shell_user
+from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
-from django_pgjobs.models.cursors import JobCursor
+from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from tests import factories

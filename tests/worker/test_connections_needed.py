@@ -8,7 +8,7 @@ from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES, THREADS
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.observability.database.connections import explain_shortage
+from django_pgjobs.management.preflight import explain_shortage
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
 from django_pgjobs.worker.worker import WorkerOptions

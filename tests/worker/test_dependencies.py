@@ -10,7 +10,7 @@ from django.db import transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.definitions.attempts.parents import parents_of
+from django_pgjobs.definitions.attempts.context import parents_of
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper

@@ -8,7 +8,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import enqueue_batch, operations
-from django_pgjobs.admin.gates.batch_progress import BatchLine
+from django_pgjobs.admin.gates.batch_pages import BatchLine
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.gates.dependencies import keep_members, keep_parents
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks

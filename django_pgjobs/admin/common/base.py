@@ -28,7 +28,7 @@ from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
-from .integer_field import IntegerField
+from .fields import IntegerField
 from .links import admin_url
 from .repeats import without_repeats
 from .shards import View, on_its_shard, unless_standby

@@ -19,7 +19,7 @@ from ...exceptions import OperationError
 from ...observability.durations import local_time
 from ...parsing import ParseError, parse_datetime
 from ..common.base import BIGINT, is_storable, reason_field
-from ..common.integer_field import IntegerField
+from ..common.fields import IntegerField
 from ..common.links import id_in
 from ..common.shards import PARAMETER
 from ..jobs.filters import StatusField

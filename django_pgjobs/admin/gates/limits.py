@@ -12,7 +12,7 @@ from django.utils.translation import gettext_lazy
 from ...models import Limit
 from ...shards import on_shard
 from ..common.base import ConfigAdmin, reason_field
-from ..common.integer_field import count_field
+from ..common.fields import count_field
 from ..common.lists import ListPage
 from ..lazy import views
 

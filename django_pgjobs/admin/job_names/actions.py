@@ -23,7 +23,7 @@ from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
 from ...shards import on_shard
 from ..common.base import BIGINT, LinkedAdmin, reason_field
-from ..common.integer_field import IntegerField
+from ..common.fields import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.clone_form import ArgumentsForm

@@ -16,7 +16,7 @@ from django.db.models.functions import Cast
 
 from ...conf import get_connection
 from ...models.job_names import JobPeriod
-from ...models.waits import is_waiting
+from ...models.steps import is_waiting
 from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.transactions import read_now

@@ -16,7 +16,7 @@ from ...administration import operations
 from ...administration.access.actors import User, may
 from ...administration.dependents import describe_dependents
 from ...administration.filters import ChosenJobs
-from ...administration.operations.children import cancel_with_children
+from ...administration.operations.cancellations import cancel_with_children
 from ...administration.operations.cloning import CLONE_JOB, clone
 from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
 from ...administration.operations.priorities import prioritize
@@ -31,7 +31,7 @@ from ...observability.jobs.steps import steps_of
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads, reason_field
-from ..common.integer_field import IntegerField
+from ..common.fields import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation
 from .clone_form import CloneForm

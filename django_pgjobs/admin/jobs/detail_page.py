@@ -37,7 +37,6 @@ from ..common.links import admin_url, id_in
 from ..common.markup import short_class
 from ..common.tenant_names import names_of
 from ..common.timeouts import with_timeout
-from ..common.usual_times import find_usual_times
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
@@ -46,6 +45,7 @@ from .actions import actions_for_job
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar
 from .counts import Count, count_jobs
+from .facts import find_usual_times
 from .handler_state import read_handler_state
 from .headlines import headline_of, headline_of_wait, is_task_retry
 from .list_page import TITLES

@@ -18,8 +18,7 @@ from ...models.steps import JobStep
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_waits
 from ...states import JobStatus
-from ...store.monitoring.jobs import UsualTime, list_caps
-from ..common.usual_times import find_usual_times
+from ...store.monitoring.jobs import UsualTime, list_caps, read_usual_times
 from ..overview.hosts import workers_with_liveness
 
 #: The states that a job's last attempt explains.
@@ -29,6 +28,11 @@ _AFTER_FAILURE: Final = frozenset(
 
 #: Characters to read from the end of a traceback, where the innermost frames are.
 _END_OF_TRACEBACK: Final = 4_000
+
+_RECENT: Final = timedelta(days=1)
+
+#: The smallest sample that gives a typical run time.
+_ENOUGH: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,3 +127,11 @@ def _find_obstacles(
 def is_unusual(time: timedelta, usual: UsualTime | None) -> bool:
     """Return whether a job has been running much longer than is typical for its name."""
     return usual is not None and time > max(timedelta(seconds=10), 5 * usual.median)
+
+
+def find_usual_times(names: set[str], *, most: int = 100) -> dict[str, UsualTime]:
+    """Return the typical run time for each job name, from its ``most`` newest finished jobs."""
+    connection = get_connection()
+    recent = read_usual_times(connection, names, most=most, within=_RECENT)
+    rare = names - {name for name, usual in recent.items() if usual.jobs >= _ENOUGH}
+    return recent | read_usual_times(connection, rare, most=most, within=None)

@@ -21,7 +21,7 @@ from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
 from ...states import JobStatus
 from ..common.base import BIGINT
-from ..common.integer_field import IntegerField
+from ..common.fields import IntegerField
 from .lists import BY_STATUS, State, Suspension
 from .search import Search, SearchError, parse, read_status
 

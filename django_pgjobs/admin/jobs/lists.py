@@ -11,7 +11,7 @@ from django.db.models.expressions import RawSQL
 from django.utils.translation import gettext_lazy as _
 
 from ...models import ActiveJob, CompletedJob
-from ...models.waits import is_waiting
+from ...models.steps import is_waiting
 from ...states import WAITING, JobStatus
 from ..common.keysets import Keyset
 from .search import IDS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -12,18 +12,19 @@ from typing import Any, Final, Protocol
 from uuid import UUID
 
 from django.db.models import BooleanField, Exists, F, Func, Model, OuterRef, Q, TextField, Value
+from django.db.models.fields.json import KeyTextTransform
 from django.db.models.functions import Concat
-from django.db.models.lookups import IRegex
+from django.db.models.lookups import IRegex, Regex
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
+from ...celery.messages import TASK_ID
 from ...definitions.arguments.payloads import stored_forms
 from ...models import CompletedJob, JobAttempt
 from ...parsing import ParseError, parse_date, parse_datetime, parse_time
 from ...store.maintenance.partitions import CLOCK_SKEW
 from ..common.base import is_storable
 from ..common.columns import local_time
-from .search_tasks import has_task_argument, has_task_id
 
 #: The characters of an error that are compared. Its start is enough to identify it.
 _COMPARED: Final = 200
@@ -32,6 +33,17 @@ _COMPARED: Final = 200
 _TAGS: Final = ("uuid", "decimal", "date", "datetime", "time")
 
 _CONSTANTS: Final = {"true": True, "false": False, "none": None, "null": None}
+
+_STRING: Final = r'"(?:[^"\\]|\\.)*"'
+
+#: Any JSON text that ends outside a string.
+_TOKENS: Final = rf'(?:[^"]|{_STRING})*'
+
+#: What follows the task's own arguments. It has those of the other tasks in a chain.
+_EMBED: Final = r'\{"callbacks":'
+
+#: kombu's wrapper around a date, a decimal or a UUID.
+_WRAPPER: Final = r'(?:\{"__type__": ?"\w+", ?"__value__": ?(?:\{"hex": ?)?)?'
 
 
 class Term(Protocol):
@@ -215,3 +227,28 @@ def _read_instant(text: str) -> Iterator[datetime]:
     with suppress(ParseError):
         if ":" in text and is_storable(instant := parse_datetime(text)):
             yield instant
+
+
+def has_task_id(text: str) -> Q:
+    """Return the condition that a job is the Celery task with this id."""
+    return Q(meta__contains={TASK_ID: text})
+
+
+def has_task_argument(names: Sequence[str], values: Iterable[Any], starts: Iterable[str]) -> Q:
+    """Return the condition that a task has one of these values, alone or in a list.
+
+    A task's arguments are JSON inside a string. They are matched with a regular expression,
+    because a cast to jsonb would fail the whole search on one message with NaN or a NUL character.
+
+    Args:
+        names: A keyword and the keys below it, or none for any argument.
+        values: Whole values.
+        starts: The beginnings of strings.
+    """
+    forms = [re.escape(json.dumps(value)) for value in values]
+    forms += [re.escape(json.dumps(start)[:-1]) + '[^"]*"' for start in starts]
+    keys = rf'\{{(?:[^"{{}}]|{_STRING})*'.join(f"{re.escape(json.dumps(one))}: ?" for one in names)
+    in_list = rf'(?:\[(?:(?:[^]"[]|{_STRING})*, ?)?)?'
+    before = f"{keys}{in_list}{_WRAPPER}" if names else "(?:[[,:] ?)"
+    pattern = rf"^(?=\[){_TOKENS}{before}(?:{'|'.join(forms)})[],}}].*{_EMBED}"
+    return Q(Regex(KeyTextTransform("body", "payload"), pattern), meta__has_key=TASK_ID)

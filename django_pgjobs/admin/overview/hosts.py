@@ -1,4 +1,4 @@
-"""Workers by host, for the overview."""
+"""Workers' liveness, slots by queue, and hosts. Queues may not use all of a worker's pools."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from django.db.models.functions import Now
 
 from ...conf import get_settings
 from ...models import JobWorker
-from ..common.slots import count_slots
 
 _WORKERS_AT_MOST: Final = 1_000
 
@@ -50,6 +49,20 @@ class Hosts:
     unresponsive: int
 
 
+@dataclass(frozen=True, slots=True)
+class Slots:
+    """The slots that some of a worker's queues can use, and how many of them are busy."""
+
+    queues: list[str]
+    busy: int
+    total: int
+
+    @property
+    def load(self) -> float:
+        """The busy fraction, from 0 to 1."""
+        return min(1.0, self.busy / max(1, self.total))
+
+
 def workers_with_liveness() -> QuerySet[Any]:
     """Return workers, with ``is_unresponsive`` true if unresponsive by the database's clock."""
     since = Now() - get_settings().unresponsive_after
@@ -83,3 +96,18 @@ def _host_of(name: str, workers: list[Any]) -> Host:
         sum(count_slots(worker) for worker in alive if not worker.is_draining),
         min(worker.heartbeat_at for worker in workers),
     )
+
+
+def slots_of(worker: JobWorker) -> list[Slots]:
+    """Return the slots as of the last heartbeat. Queues with the same numbers are listed once."""
+    queues: dict[tuple[int, int], list[str]] = {}
+    for queue in worker.queues:
+        total = int(worker.slots.get(queue, {}).get("all", worker.concurrency))
+        queues.setdefault((total - worker.free_for(queue), total), []).append(queue)
+    found = [Slots(names, *numbers) for numbers, names in queues.items()]
+    return found or [Slots([], worker.running, worker.concurrency)]
+
+
+def count_slots(worker: JobWorker) -> int:
+    """Return about how many slots its queues can use in all. It errs toward ``concurrency``."""
+    return min(int(worker.concurrency), sum({slots.total for slots in slots_of(worker)}))

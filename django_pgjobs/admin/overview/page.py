@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
-from typing import Any
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any, Final
 
 from django.http import HttpRequest
 from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
 
-from ...administration.access.actors import may
-from ...administration.access.tenants import tenants_of
+from ...administration.access.actors import Actor, may
+from ...administration.access.tenants import tenants_of, within
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
+from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...observability.database.findings import grouped
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
@@ -25,16 +27,36 @@ from ...observability.status.health import (
 from ...observability.status.problems import Kind, Problem
 from ...observability.status.site_problems import problems_of_locks
 from ...store.maintenance.database_state import ServerState, inspect_server
+from ...store.maintenance.partitions import CLOCK_SKEW
 from ..common.base import may_see_payloads
+from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible
 from .hosts import read_hosts
-from .next_schedules import read_next_schedules
 
 Shown = tuple[Problem, Fix | None]
+
+_AT_MOST: Final = 5
+
+
+@dataclass(frozen=True, slots=True)
+class NextSchedule:
+    """A schedule and the state of its latest job.
+
+    Attributes:
+        schedule: The schedule.
+        job: Its latest job, or None if there is none or it has been deleted.
+        took: The duration of that job's last attempt, or None if the job is unfinished.
+        error: The job's error class, or empty.
+    """
+
+    schedule: CronSchedule
+    job: ActiveJob | CompletedJob | None = None
+    took: timedelta | None = None
+    error: str = ""
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
@@ -182,3 +204,26 @@ def _summary(figures: QueueFigures) -> str:
         completed,
     )
     return text % {"count": grouped(completed)}
+
+
+def read_next_schedules(user: Actor) -> list[NextSchedule]:
+    """Return the next schedules of the tenants that the user may see, soonest first."""
+    enabled = CronSchedule.objects.filter(enabled=True, removed_at__isnull=True)
+    visible = within(enabled, tenants_of(user))
+    schedules = list(visible.order_by("next_run_at")[:_AT_MOST])
+    fired = [schedule for schedule in schedules if schedule.last_job_id]
+    keys = [schedule.last_job_id for schedule in fired]
+    history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
+    if fired:
+        since = min(schedule.last_run_at or schedule.created_at for schedule in fired)
+        history = history.filter(completed_at__gt=since - CLOCK_SKEW)
+    tables = (ActiveJob.objects.only("status"), history)
+    jobs = {job.pk: job for table in tables for job in table.filter(pk__in=keys)}
+    return [_with_last_run(one, jobs.get(one.last_job_id)) for one in schedules]
+
+
+def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None) -> NextSchedule:
+    if not isinstance(job, CompletedJob):
+        return NextSchedule(schedule, job)
+    took = job.completed_at - job.locked_at if job.locked_at else None
+    return NextSchedule(schedule, job, took, short_class(job.error_class))

@@ -25,10 +25,9 @@ from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
-from ..common.slots import Slots, slots_of
 from ..common.timeouts import with_timeout
-from ..common.usual_times import find_usual_times
-from ..overview.hosts import workers_with_liveness
+from ..jobs.facts import find_usual_times
+from ..overview.hosts import Slots, slots_of, workers_with_liveness
 from .rows import QueueRow, failures_of, read_figures, row_of
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ from ...models import QueueConfig
 from ...observability.durations import duration
 from ...shards import on_shard
 from ..common.base import ConfigAdmin
-from ..common.duration_field import ShortDurationField
+from ..common.fields import ShortDurationField
 from ..common.lists import ListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from ..lazy import views

@@ -1,23 +1,29 @@
-"""Table rows for queues, with statistics for the last hour."""
+"""The list of queues and its rows, with statistics for the last hour."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Final
+from typing import Any, Final
 
 from django.http import HttpRequest
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
+from ...administration import operations
+from ...administration.access.actors import may
 from ...conf import get_connection, get_settings
+from ...models import QueueConfig
 from ...observability.status.problems import COUNT_AT_MOST
 from ...store.monitoring.minutes import QueueHistory, read_history
-from ...store.monitoring.queues import QueueState, count_unfinished, read_queues
+from ...store.monitoring.queues import TARGET, QueueState, count_unfinished, read_queues
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
+from ..common.lists import ListPage
+from ..common.timeouts import with_timeout
 from ..jobs.counts import Count
+from ..jobs.filters import known_queues
 
 #: No index covers the queue of a blocked job, so counting one means reading its row.
 _BLOCKED_AT_MOST: Final = 1_000
@@ -151,4 +157,21 @@ def _summary_of(name: str, hour: QueueHistory) -> str:
         "queue": name,
         "completed": number_format(sum(hour.completed), force_grouping=True),
         "failed": number_format(sum(failures_of(hour)), force_grouping=True),
+    }
+
+
+def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
+    """Return all queues that are declared, configured or in use, paused ones first."""
+    configured = page.get_queryset(request).in_bulk()
+    sees_jobs = may(request.user, "django_pgjobs.view_activejob")
+    rows = (with_timeout(lambda: read_rows(request)) if sees_jobs else None) or []
+    used = {row.state.queue_name: row for row in rows}
+    names = known_queues([*configured, *used])
+    queues = [configured.get(name) or QueueConfig(queue_name=name) for name in names]
+    queues.sort(key=lambda queue: not queue.paused)
+    return {
+        "queues": [(queue, used.get(queue.pk)) for queue in queues],
+        "has_counts": bool(used),
+        "target": TARGET,
+        "may_pause": may(request.user, operations.PAUSE_QUEUE),
     }

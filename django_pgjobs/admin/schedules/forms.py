@@ -38,7 +38,7 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 from ...parsing import ParseError, parse_time_zone
-from ..common.duration_field import ShortDurationField
+from ..common.fields import ShortDurationField
 
 #: Maps form fields to the arguments of ScheduleOptions.
 _OPTIONS = {

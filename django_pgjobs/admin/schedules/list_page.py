@@ -16,7 +16,9 @@ from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
+from ...administration.access.actors import User
 from ...administration.cron.schedule_warnings import warnings_of
+from ...administration.operations import schedules
 from ...conf import get_connection
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
@@ -25,6 +27,7 @@ from ...observability.durations import local_time
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
 from ..common.charts import HEIGHT
+from ..confirmations.base import Prompt, RowConfirmation
 from .descriptions import describe_cron
 
 SHOWN: Final = 100
@@ -169,3 +172,24 @@ def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
         "count": len(runs),
     }
     return RunChart(_STEP * _RUNS, f"M0 {axis}.5h{_STEP * _RUNS}", up, down, label)
+
+
+def _pause_prompt(schedule: CronSchedule) -> Prompt:
+    return Prompt(
+        title=_("Pause schedule %(name)s?") % {"name": schedule.name},
+        paragraphs=[
+            _("It will enqueue no jobs until it is resumed. Missed runs are not made up later."),
+            _("Jobs that are already running will continue."),
+        ],
+        button=_("Pause schedule"),
+    )
+
+
+def _pause(user: User, schedule: CronSchedule, reason: str) -> str:
+    schedules.pause_schedule(user, schedule.pk, reason=reason)
+    return _("Schedule %(name)s is paused.") % {"name": schedule.name}
+
+
+PAUSE: Final = RowConfirmation(
+    permission=schedules.PAUSE_SCHEDULE, prompt=_pause_prompt, run=_pause
+)

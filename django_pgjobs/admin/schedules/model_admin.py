@@ -45,7 +45,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     form = ScheduleForm
     list_template = "pgjobs/schedules.html"
-    pages: ClassVar[Any] = {"pause": lambda: views.schedule_pauses.PAUSE.view}
+    pages: ClassVar[Any] = {"pause": lambda: views.schedule_list.PAUSE.view}
     ordering = ("name", "tenant_id")
     readonly_fields = (
         "state",

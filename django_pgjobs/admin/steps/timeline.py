@@ -18,8 +18,7 @@ from ...definitions.arguments.typed_text import text_of
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
-from ...models.steps import JobStep
-from ...models.waits import steps_with_status
+from ...models.steps import JobStep, steps_with_status
 from ...observability.jobs.steps import topics_of, unread_messages
 from ..common.base import may_see_payloads
 from ..common.links import admin_url

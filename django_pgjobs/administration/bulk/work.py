@@ -62,7 +62,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     done = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
     is_cut = len(ids) < len(found.ids)
     has_more = is_cut or found.examined >= EXAMINED_AT_MOST
-    BulkAct.objects.filter(pk=act.pk).update(
+    BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
         after_id=ids[-1] if is_cut else found.last_id or act.until_id,
         done=act.done + len(done),
         skipped=act.skipped + len(ids) - len(done),

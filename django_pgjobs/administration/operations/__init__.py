@@ -9,9 +9,8 @@ from __future__ import annotations
 from .breakers import MANAGE_BREAKER, close_breaker, open_breaker
 from .cancellations import CANCEL_JOB, Cancellation, cancel, cancel_matching, iter_cancellations
 from .force_stops import force_stop
-from .job_pauses import pause_job, resume_job
 from .purges import PURGE_JOB, Purge, iter_purges, purge
-from .queues import PAUSE_QUEUE, pause, resume
+from .queues import PAUSE_QUEUE, pause, pause_job, resume, resume_job
 from .redrives import (
     REDRIVE_JOB,
     KeyLocked,

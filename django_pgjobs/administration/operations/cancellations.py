@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from time import monotonic, sleep
 from typing import Final
 
@@ -12,7 +13,9 @@ from django.db import transaction
 
 from ... import signals
 from ...conf import get_connection
+from ...models import ActiveJob
 from ...producer.unblocking import cancel_superseded
+from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
@@ -131,3 +134,22 @@ def iter_cancellations(
     """
     require(actor, CANCEL_JOB)
     return (cancel(actor, part, reason=reason) for part in find_batches(actor, wanted))
+
+
+def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
+    """Cancel jobs, and then their unfinished children. Raises as ``cancel`` does."""
+    done = cancel(actor, ids, reason=reason)
+    named = [*done.cancelled, *done.requested, *done.skipped]
+    with on_shard(None):
+        found = ask_each(lambda: within_reach(actor, named)).values()
+        workflows = [str(pk) for pk in chain(*found)]
+        # No index has the link, because every job would pay for it.
+        children = ActiveJob.objects.filter(meta__workflows__has_any_keys=workflows)
+        # An event reports what has already happened.
+        children = children.exclude(job_name__startswith="django_pgjobs.outbox.")
+
+        def cancel_children() -> Cancellation:
+            others = children.exclude(pk__in=named).values_list("pk", flat=True)
+            return cancel(actor, within_reach(actor, [*map(JobId, others)]), reason=reason)
+
+        return Cancellation.sum([done, *ask_each(cancel_children).values()])

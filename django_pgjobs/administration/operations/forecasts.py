@@ -18,7 +18,7 @@ from ...exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, Pro
 from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
 from ...models.internal import JobDependency
-from ...models.waits import current_waits
+from ...models.steps import current_waits
 from ...states import EXPIRED, JobStatus
 from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId

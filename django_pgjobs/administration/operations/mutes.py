@@ -8,7 +8,7 @@ from django.db import connections, transaction
 
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import family_of
-from ...store.monitoring.mutes import mute_error, unmute_error
+from ...store.monitoring.errors import mute_error, unmute_error
 from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..all_shards import on_all_shards

@@ -31,10 +31,9 @@ from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnsuccessfulFilter
-from ..throttle import throttled
 from .reasons import check_reason
 from .results import IterableResult, Result
-from .selection import BATCH, find_batches, wanted_ids, within_reach
+from .selection import BATCH, find_batches, throttled, wanted_ids, within_reach
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 

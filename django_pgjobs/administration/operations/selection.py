@@ -1,7 +1,8 @@
-"""Select the jobs of an operation, by id or by filter, in batches, and retry locked rows."""
+"""Select the jobs of an operation by id or by filter, pace its batches, and retry locked rows."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from typing import Final, TypeVar, cast, overload
@@ -32,6 +33,8 @@ BATCH: Final = 1_000
 
 #: The maximum number of tries to change jobs whose rows another session has locked.
 _TRIES: Final = 5
+
+Part = TypeVar("Part")
 
 
 def wanted_ids(ids: Iterable[int]) -> list[JobId]:
@@ -116,3 +119,27 @@ def retry_locked(
         if not found:
             break
     return answers
+
+
+def throttled(
+    parts: Iterable[Part],
+    rate: float | None,
+    *,
+    size: Callable[[Part], int],
+    clock: Callable[[], float] = time.monotonic,
+    wait: Callable[[float], None] = time.sleep,
+) -> Iterator[Part]:
+    """Yield ``parts``, sleeping between them to stay under ``rate`` items per second.
+
+    Args:
+        parts: produced lazily, one at a time.
+        rate: None for no limit.
+        size: returns the number of items in a part.
+    """
+    started, done = clock(), 0
+    for part in parts:
+        yield part
+        done += size(part)
+        ahead = done / rate - (clock() - started) if rate else 0.0
+        if ahead > 0:
+            wait(ahead)

@@ -28,8 +28,7 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
-from ...models.cursors import JobCursor
-from ...models.steps import VALUE_COLUMNS, JobMessage, JobStep
+from ...models.steps import VALUE_COLUMNS, JobCursor, JobMessage, JobStep
 from ...store.connections.hidden_values import bound_on_server
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within

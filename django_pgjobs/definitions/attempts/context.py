@@ -9,23 +9,22 @@ from __future__ import annotations
 import json
 import threading
 from contextvars import Context, ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
 
-from ...conf import get_settings
+from ...conf import get_connection, get_settings
 from ...shards import on_shard
-from ...store.gates.dependencies import EndedParent
+from ...store.gates.dependencies import EndedParent, read_parents
 from ..arguments.payloads import decode_value
 from ..schedules.slots import ScheduledSlot, slot_of
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
-from .parents import parents_of
 from .persistence import outlast_outage
 from .progress import Progress
 from .uids import uid_of
@@ -311,3 +310,22 @@ def keep_partial_work() -> None:
     """
     if (context := running_job()) is not None:
         context._keeps_partial_work = True
+
+
+def parents_of(job_id: int) -> list[EndedParent]:
+    """Return the outcomes of the jobs that this job waited for, ordered by id.
+
+    Raises:
+        LookupError: one of them is no longer in the history.
+    """
+    parents = read_parents(get_connection(), job_id)
+    for parent in parents:
+        if parent.status is None:
+            raise LookupError(
+                f"Job {job_id} depends on job {parent.id}, which is no longer in the history: "
+                "it was redriven, or its row was deleted."
+            )
+    return [
+        parent if parent.result is None else replace(parent, result=decode_value(parent.result))
+        for parent in parents
+    ]

@@ -10,7 +10,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.gates.breaker_states import due_change
+from ...definitions.gates.breakers import due_change
 from ...store.breakers import (
     BreakerChange,
     change_breaker,

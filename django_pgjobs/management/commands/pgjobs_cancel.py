@@ -8,16 +8,16 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...administration.operations import Cancellation, force_stop
-from ...administration.operations.children import cancel_with_children
+from ...administration.operations.cancellations import cancel_with_children
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...states import FINAL, JobStatus
 from ...store.execute import JobId
 from ..arguments import add_period_options
+from ..interaction import shell_user
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
 from ..names import list_ids
-from ..shell_user import shell_user
 
 
 class Command(MatchingCommand[Cancellation]):

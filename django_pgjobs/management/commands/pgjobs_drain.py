@@ -18,11 +18,10 @@ from ...store.monitoring.lists import WorkerRow, list_workers
 from ...suggestions import suggest
 from ...terminal import note_progress
 from ..arguments import add_reason_option
-from ..interaction import showing_progress
+from ..interaction import shell_user, showing_progress
 from ..options import Many
 from ..output import as_json
 from ..shard_command import ShardCommand
-from ..shell_user import shell_user
 
 _MAX_WORKERS: Final = 10_000
 

@@ -20,10 +20,10 @@ from ...definitions.definition import JobDefinition
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError, short_repr
 from ..arguments import add_reason_option, future, integer, tenant
+from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
 from ..shard_command import DatabaseCommand
-from ..shell_user import shell_user
 
 _PAIR: Final = re.compile(r"([\w-]+)=(.*)", re.DOTALL)
 

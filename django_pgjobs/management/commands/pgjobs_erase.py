@@ -18,10 +18,9 @@ from ...exceptions import OperationError
 from ...observability.database.schema import require_schema
 from ...parsing import parse_list
 from ...suggestions import nearest
-from ..interaction import add_no_input_option, showing_progress
+from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand
-from ..shell_user import shell_user
 
 #: An id or an email address, unlike the parts of a name or a postal address.
 _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")

@@ -14,9 +14,8 @@ from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMov
 from ...exceptions import OperationError
 from ...observability.database.schema import first_line, require_usable_schema
 from ..arguments import add_reason_option, in_seconds, tenant
-from ..interaction import showing_progress
+from ..interaction import shell_user, showing_progress
 from ..shard_command import PrintingCommand
-from ..shell_user import shell_user
 
 _IF_INTERRUPTED: Final = (
     "No jobs were lost, but the tenant may still be on hold. Run the same command again."

@@ -7,9 +7,8 @@ from typing import Any
 
 from ...administration.operations import pause, pause_job
 from ..arguments import future
-from ..interaction import add_no_input_option
+from ..interaction import add_no_input_option, shell_user
 from ..queue_command import QueueCommand
-from ..shell_user import shell_user
 
 
 class Command(QueueCommand):

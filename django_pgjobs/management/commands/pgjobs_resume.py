@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from ...administration.operations import resume, resume_job
+from ..interaction import shell_user
 from ..queue_command import QueueCommand
-from ..shell_user import shell_user
 
 
 class Command(QueueCommand):

@@ -25,9 +25,9 @@ from ...parsing import parse_list
 from ...shards import ask_each
 from ...suggestions import nearest
 from ..arguments import add_reason_option, positive, tenant
+from ..interaction import shell_user
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
-from ..shell_user import shell_user
 
 
 class Command(ShardCommand):

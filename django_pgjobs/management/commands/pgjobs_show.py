@@ -14,15 +14,15 @@ from ...celery.messages import read_call, task_id_of
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
-from ...models.waits import steps_with_status
+from ...models.steps import steps_with_status
 from ...observability.database.schema import require_schema
 from ...observability.jobs.steps import describe_wait, find_wait
 from ..arguments import add_ids_argument
+from ..interaction import shell_user
 from ..job_facts import facts_of, shown_status
 from ..names import refuse_unknown_ids
 from ..output import as_json, one_line, printable, write_table
 from ..shard_command import ShardCommand
-from ..shell_user import shell_user
 
 
 class Command(ShardCommand):

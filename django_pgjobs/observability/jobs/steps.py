@@ -13,8 +13,7 @@ from django.utils.translation import gettext_lazy
 
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
-from ...models.steps import JobMessage, JobStep
-from ...models.waits import current_waits
+from ...models.steps import JobMessage, JobStep, current_waits
 from ...states import JobStatus
 from ...suggestions import find_misspelled
 from ..status.stalls import describe_misnamed

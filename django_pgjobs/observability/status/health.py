@@ -21,16 +21,16 @@ from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState, read_database_state
 from ...store.maintenance.epochs import Epochs, read_epochs
 from ...store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
-from ...store.monitoring.disruptions import (
-    ClockStall,
-    ServerMode,
-    list_clock_stalls,
-    read_server_mode,
+from ...store.monitoring.errors import (
+    DeadJobs,
+    RefusedJobs,
+    list_dead_jobs,
+    list_muted_errors,
+    list_refused_jobs,
 )
-from ...store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, list_refused_jobs
 from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
-from ...store.monitoring.mutes import list_muted_errors
 from ...store.monitoring.queues import QueueState, read_queues, read_waits
+from ...store.monitoring.server import ClockStall, ServerMode, list_clock_stalls, read_server_mode
 from ...store.monitoring.stuck import BlockedJobs, Failures
 from ...store.monitoring.transactions import read_now, read_only
 from ...store.monitoring.undone import list_expired_jobs
@@ -43,6 +43,7 @@ from ...store.monitoring.workers import (
 from ...store.pauses import JobPauseState, read_job_pauses
 from ...store.schedules import LateSchedule, list_late_schedules
 from ...store.shards.ids import list_held_tenants
+from ..errors import is_muted
 from .causes import capped, fold
 from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
@@ -61,7 +62,6 @@ from .lateness import (
     read_blocked,
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
-from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
 from .site_problems import (

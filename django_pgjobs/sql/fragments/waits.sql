@@ -1,6 +1,6 @@
 -- Suspended workflows. Their status and the outcome of their attempts are those of a snooze.
 
--- is_current_wait(step, job): whether a job is suspended at a row of pgjobs_steps, as in models.waits.current_waits.
+-- is_current_wait(step, job): whether a job is suspended at a row of pgjobs_steps, as in models.steps.current_waits.
 -- An earlier attempt may have left a wait that the code no longer has.
 (@step.job_id = @job.id AND @job.status = 'retryable' AND @step.claim = @job.claims AND @step.finished_at IS NULL)
 

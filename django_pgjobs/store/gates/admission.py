@@ -17,7 +17,7 @@ import psycopg
 from ...sql import statement
 from ..connections.arrays import bigints
 from ..connections.stateless import execute_together
-from ..execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
+from ..execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
@@ -284,3 +284,23 @@ def _entry_params(entries: Sequence[Entry]) -> dict[str, Any]:
         "fence_tokens": bigints(entry.fence_token for entry in entries),
         "gates": [entry.gate for entry in entries],
     }
+
+
+def record_changes(connection: Executor, gates: Iterable[str]) -> None:
+    """Record that some gates may have opened. See sql/gates/record_changes.sql."""
+    execute(connection, "gates/record_changes", {"gates": list(gates)})
+
+
+def take_changes(connection: Executor, *, limit: int) -> list[str]:
+    """Delete recorded changes and return their gates. See sql/gates/take_changes.sql."""
+    return fetch_values(connection, "gates/take_changes", {"limit": limit})
+
+
+def list_vacated_limits(connection: Executor, *, limit: int) -> list[str]:
+    """Return limits with permits of finished attempts. See sql/gates/list_vacated_limits.sql."""
+    return fetch_values(connection, "gates/list_vacated_limits", {"limit": limit})
+
+
+def list_limit_values(connection: Executor) -> dict[str, str]:
+    """Return what each limit allows, by name. See sql/gates/list_limit_values.sql."""
+    return dict(run(connection, "gates/list_limit_values", {}))

@@ -1,4 +1,4 @@
-"""Recent errors, dead jobs, and jobs that no worker can run."""
+"""Recent errors, muted errors, dead jobs, and jobs that no worker can run."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ..execute import Executor, JobId, fetch_rows, fetch_values
+from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .transactions import read_now
 
 #: Each group's attempts are counted up to this number.
@@ -15,6 +15,9 @@ _COUNT_AT_MOST: Final = 10_000
 
 #: The default number of time buckets in a group's trend.
 BARS: Final = 48
+
+#: Muting records how many jobs died with the error in this period, for later comparison.
+PERIOD: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,3 +171,24 @@ def count_failed_jobs(
         "most": _COUNT_AT_MOST,
     }
     return fetch_values(connection, "observe/count_failed_jobs", params)
+
+
+def mute_error(connection: Executor, fingerprint: str, *, muted_by: str, release: str) -> None:
+    """Mute an error group. See sql/administer/mute_error.sql."""
+    params = {
+        "fingerprint": fingerprint,
+        "muted_by": muted_by,
+        "release": release,
+        "within": PERIOD,
+    }
+    execute(connection, "administer/mute_error", params)
+
+
+def unmute_error(connection: Executor, fingerprint: str) -> bool:
+    """Unmute an error group; return whether it was muted. See sql/administer/unmute_error.sql."""
+    return bool(fetch_values(connection, "administer/unmute_error", {"fingerprint": fingerprint}))
+
+
+def list_muted_errors(connection: Executor, *, release: str) -> dict[str, int]:
+    """Return each group's dead jobs when it was muted. See sql/observe/list_muted_errors.sql."""
+    return dict(run(connection, "observe/list_muted_errors", {"release": release}))

@@ -1,11 +1,21 @@
-"""Facts from the PostgreSQL catalogs: table sizes, connection limits, ownership."""
+"""Facts about the server: table sizes, connection limits, ownership, its mode and its clock."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final, Literal
 
-from ..execute import Executor, fetch_rows, fetch_value, fetch_values
+from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
+from .transactions import read_now
+
+ServerMode = Literal["writable", "read_only", "standby"]
+
+#: A smaller correction of the clock is over before anyone could react.
+_LEAST_JUMP: Final = timedelta(seconds=10)
+
+_SAMPLED: Final = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +44,15 @@ class SchemaOwner:
     is_superuser: bool
     bypasses_policies: bool
     migrations_schema: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class ClockStall:
+    """A schedule, or with ``job_id`` the jobs of one name, waiting for the clock to catch up."""
+
+    name: str
+    job_id: JobId | None
+    until: datetime
 
 
 def read_schema_owner(connection: Executor) -> SchemaOwner | None:
@@ -70,3 +89,15 @@ def read_statement_timeout(connection: Executor) -> int:
 def list_hidden_tables(connection: Executor, tables: Sequence[str]) -> list[str]:
     """Return tables whose rows may be hidden. See sql/observe/list_hidden_tables.sql."""
     return fetch_values(connection, "observe/list_hidden_tables", {"tables": list(tables)})
+
+
+def read_server_mode(connection: Executor) -> ServerMode:
+    """Return whether the database accepts writes. See sql/observe/read_server_mode.sql."""
+    mode: ServerMode = fetch_values(connection, "observe/read_server_mode", {})[0]
+    return mode
+
+
+def list_clock_stalls(connection: Executor) -> list[ClockStall]:
+    """Return what is waiting for the clock. See sql/observe/list_clock_stalls.sql."""
+    params = {"since": read_now(connection) + _LEAST_JUMP, "sampled": _SAMPLED}
+    return fetch_rows(connection, "observe/list_clock_stalls", params, ClockStall)

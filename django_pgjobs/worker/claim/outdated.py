@@ -11,7 +11,7 @@ from ...gate_names import SUPERSEDED
 from ...store.claim import ClaimedJob
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import JobId
-from ...store.gates.changes import record_changes
+from ...store.gates.admission import record_changes
 from ...store.keys import Outdated, find_superseded, lock_outdated, replace_jobs
 
 

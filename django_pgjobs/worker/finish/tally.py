@@ -16,8 +16,7 @@ import psycopg
 from psycopg import errors
 
 from ...definitions.definition import JobDefinition
-from ...definitions.gates.breaker_states import due_change, exceeds_failure_ratio
-from ...definitions.gates.breakers import Breaker, RetryBudget
+from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
 from ...gate_names import BREAKER
 from ...states import Outcome

@@ -43,7 +43,6 @@ from ...store.finish import Ending
 from ..attempts import Attempt
 from .excuses import excused
 from .reporting import FAILURES, log
-from .suspensions import with_steps
 
 #: A job that this process can't run, because it lacks the code, a key or the job's files, is
 #: requeued with a delay that grows by this much with each claim.
@@ -278,4 +277,18 @@ def process_died(
     )
     return replace(
         ending, may_retry=False, error_class=class_path(pill), error_message=message_of(pill)
+    )
+
+
+def with_steps(ending: Ending, attempt: Attempt, error: BaseException) -> Ending:
+    """Add what the attempt's steps did, and tell a suspension from a snooze."""
+    if (journal := attempt.context._journal) is None:
+        return ending
+    pause = suspension_in(error) if ending.outcome is Outcome.SNOOZED else None
+    retries_step = pause is not None and journal.failed_steps > 0
+    return replace(
+        ending,
+        is_suspension=pause is not None and not retries_step,
+        finished_steps=journal.finished_steps,
+        retries_step=retries_step,
     )

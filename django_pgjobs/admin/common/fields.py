@@ -1,4 +1,4 @@
-"""A form field for durations such as 30 s, 5 min, 2 h or 1 day."""
+"""Form fields for whole numbers, and for durations such as 30 s, 5 min, 2 h or 1 day."""
 
 from __future__ import annotations
 
@@ -7,9 +7,22 @@ from typing import Any, Final
 
 from django import forms
 
-from ...parsing import ParseError, parse_duration
+from ...parsing import ParseError, parse_duration, parse_integer
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
+
+
+class IntegerField(forms.IntegerField):
+    """Rejects ``1.000``, which Django reads as 1 although many people mean a thousand."""
+
+    def to_python(self, value: Any) -> int | None:
+        number = super().to_python(value)
+        if number is not None and not self.localize:
+            try:
+                parse_integer(value)
+            except ParseError as error:
+                raise forms.ValidationError(error.translated, code="invalid") from None
+        return number
 
 
 class ShortDurationField(forms.DurationField):
@@ -31,3 +44,10 @@ class ShortDurationField(forms.DurationField):
             return parse_duration(value)
         except ParseError as error:
             raise forms.ValidationError(error.translated, code="invalid") from None
+
+
+def count_field(label: Any, help_text: Any) -> IntegerField:
+    """Return the field for an optional number of jobs, in the range of an integer column."""
+    return IntegerField(
+        label=label, help_text=help_text, required=False, min_value=0, max_value=2**31 - 1
+    )

@@ -1,0 +1,107 @@
+"""Models of gates: concurrency and rate limits, circuit breakers and batches."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from django.db import models
+from django.db.models.functions import Now
+from django.utils.translation import gettext_lazy as _
+
+from ..fields import IntervalField, TextListField
+from .manager import AliasManager
+
+
+class Limit(models.Model):
+    """A limit's values as declared in code, and the operator's overrides."""
+
+    name = models.TextField(_("name"), primary_key=True)
+    at_a_time = models.IntegerField(_("declared concurrency"), null=True)
+    per_period = models.IntegerField(_("declared jobs per period"), null=True)
+    period = IntervalField(_("period"), default=timedelta(minutes=1))
+    at_a_time_override = models.IntegerField(_("concurrency"), null=True, blank=True)
+    per_period_override = models.IntegerField(_("jobs per period"), null=True, blank=True)
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "limits"
+        verbose_name = _("limit")
+        verbose_name_plural = _("limits")
+
+    def __str__(self) -> str:
+        return self.name
+
+    @property
+    def seats(self) -> int | None:
+        """The effective concurrency limit, or None for no limit."""
+        override: int | None = self.at_a_time_override
+        return self.at_a_time if override is None else override
+
+    @property
+    def uses(self) -> int | None:
+        """The effective number of jobs that may start per period, or None for no limit."""
+        override: int | None = self.per_period_override
+        return self.per_period if override is None else override
+
+
+class Breaker(models.Model):
+    """A circuit breaker, with its state and its declared values."""
+
+    class State(models.TextChoices):
+        """Closed allows all jobs, half-open allows a few probes, and open allows none."""
+
+        CLOSED = "closed", _("closed")
+        OPEN = "open", _("open")
+        HALF_OPEN = "half_open", _("half-open")
+
+    name = models.TextField(_("name"), primary_key=True)
+    keyed_by = models.TextField(_("parent breaker"), null=True)
+    job_names = TextListField(_("jobs"))
+    state = models.TextField(_("state"), choices=State.choices, default=State.CLOSED)
+    reason = models.TextField(_("reason"), default="", blank=True)
+    opened_at = models.DateTimeField(_("opened at"), null=True)
+    changed_at = models.DateTimeField(_("changed at"), db_default=Now())
+    changed_by = models.TextField(_("changed by"), default="", blank=True)
+    retry_at = models.DateTimeField(
+        _("next probe at"),
+        null=True,
+        help_text=_("If empty, it stays open until closed manually."),
+    )
+    failure_ratio = models.FloatField(_("failure ratio"))
+    minimum = models.IntegerField(_("minimum"))
+    period = IntervalField(_("period"))
+    cooldown = IntervalField(_("cooldown"))
+    probes = models.IntegerField(_("probes"))
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "breakers"
+        verbose_name = _("breaker")
+        verbose_name_plural = _("breakers")
+        permissions = (("manage_breaker", _("Can open and close breakers")),)
+
+    def __str__(self) -> str:
+        return self.name
+
+
+class JobBatch(models.Model):
+    """A set of jobs that other jobs can depend on as a whole."""
+
+    id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
+    name = models.TextField(_("name"), default="", blank=True)
+    created_at = models.DateTimeField(_("created at"), db_default=Now())
+    outsiders = models.JSONField(default=list, editable=False)
+    purged = models.IntegerField(default=0, editable=False)
+    is_closed = models.BooleanField(default=False, editable=False)
+
+    objects = AliasManager()
+
+    class Meta:
+        db_table = "job_batches"
+        verbose_name = _("batch")
+        verbose_name_plural = _("batches")
+
+    def __str__(self) -> str:
+        return self.name or str(self.pk)
