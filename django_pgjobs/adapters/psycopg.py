@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Generator
 from functools import cache
 from inspect import signature
+from math import inf
 from time import monotonic
 from typing import Any, Final, TypeVar
 
 import psycopg
 from psycopg.adapt import AdaptersMap, PyFormat, Transformer
-from psycopg.pq import ConnStatus, ExecStatus
+from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
 from . import Assumption
@@ -48,6 +49,8 @@ class TimedConnection(psycopg.Connection[Any]):
     """A connection that is closed after ``response_timeout`` seconds without a response."""
 
     response_timeout: float
+    #: Seconds that the fastest response has taken, which is close to the network's latency.
+    round_trip = 0.0
 
     def wait(self, gen: Generator[Any, Any, Answer], *args: Any, **options: Any) -> Answer:
         """As in psycopg, with a timeout.
@@ -55,7 +58,10 @@ class TimedConnection(psycopg.Connection[Any]):
         Raises:
             psycopg.OperationalError: the server did not respond in time.
         """
-        return super().wait(bounded(self, gen, self.response_timeout), *args, **options)
+        started = monotonic()
+        answer = super().wait(bounded(self, gen, self.response_timeout), *args, **options)
+        self.round_trip = min(self.round_trip or inf, monotonic() - started)
+        return answer
 
 
 def bounded(
@@ -90,21 +96,25 @@ def run_pipeline(
     connection: psycopg.Connection[Any], send: Callable[[PGconn], None]
 ) -> list[PGresult]:
     """Return the results of the pipeline that ``send`` queues. Needs ``PIPELINES``."""
+    results: list[PGresult] = []
     with connection.lock:
         try:
             send(connection.pgconn)
-            return connection.wait(_receive(connection.pgconn))
-        except BaseException:
+            connection.wait(_receive(connection.pgconn, results))
+        except BaseException as error:
             connection.close()
-            raise
+            # A server that ends a session says why first, and the reason may be no outage.
+            has_reason = any(one.error_field(DiagnosticField.SQLSTATE) for one in results)
+            if not (has_reason and isinstance(error, psycopg.OperationalError)):
+                raise
+    return results
 
 
-def _receive(libpq: PGconn) -> Generator[Any, int, list[PGresult]]:
-    """Wait for the end of the pipeline; return a result for each command."""
+def _receive(libpq: PGconn, results: list[PGresult]) -> Generator[Any, int, None]:
+    """Wait for the end of the pipeline, and add the result of each command to ``results``."""
     while libpq.flush():
         if (yield psycopg.waiting.Wait.RW) & psycopg.waiting.Ready.R:
             libpq.consume_input()
-    results: list[PGresult] = []
     while libpq.status == ConnStatus.OK:
         if libpq.is_busy():
             if (yield psycopg.waiting.Wait.R):
@@ -112,7 +122,7 @@ def _receive(libpq: PGconn) -> Generator[Any, int, list[PGresult]]:
         elif (result := libpq.get_result()) is not None:
             if result.status == ExecStatus.PIPELINE_SYNC:
                 libpq.exit_pipeline_mode()
-                return results
+                return
             results.append(result)
     raise psycopg.OperationalError(f"the connection is lost: {libpq.get_error_message()}")
 

@@ -5,17 +5,19 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import Any, Final, TypeGuard
 
 from django.db import OperationalError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import ClientCursor, errors
+from psycopg.pq import TransactionStatus
 
 from .connections.hidden_values import cursors_of
+from .connections.pipelines import PrefacedCursor, can_pipeline
 from .connections.sessions import IDLE_IN_TRANSACTION, connect_beside
-from .execute import Executor, FenceToken, JobId, execute, fetch_values, run
+from .execute import Executor, FenceToken, JobId, cursor_of, execute, fetch_values, run
 from .finish import Success, complete_jobs
 
 _SAVEPOINT: Final = "pgjobs_record"
@@ -23,19 +25,58 @@ _SAVEPOINT: Final = "pgjobs_record"
 #: A worker that freezes before its commit must not keep our rows locked. At SERIALIZABLE, scanning
 #: a small table would conflict with every other job. Before PostgreSQL 18, a scan that can't be
 #: avoided then looks costly enough to be compiled.
-_SETTINGS: Final = (
-    f"SET LOCAL idle_in_transaction_session_timeout = '{IDLE_IN_TRANSACTION}'; "
-    "SET LOCAL enable_seqscan = off; SET LOCAL jit = off; "
+_BEGIN_RECORD: Final = (
+    f"SET LOCAL idle_in_transaction_session_timeout = '{IDLE_IN_TRANSACTION}'",
+    "SET LOCAL enable_seqscan = off",
+    "SET LOCAL jit = off",
+    f"SAVEPOINT {_SAVEPOINT}",
 )
 
 
-def begin_record(connection: BaseDatabaseWrapper) -> str:
-    """Prepare the rest of a handler's transaction for our writes. Return a new savepoint."""
+def begin_record(connection: BaseDatabaseWrapper) -> None:
+    """Prepare the rest of a handler's transaction for our writes, and set a savepoint."""
     # In a test, the settings would last until the end of the test's own transaction.
-    settings = _SETTINGS if getattr(connection, "pgjobs_is_watched", False) else ""
+    commands = _BEGIN_RECORD if _is_in_worker(connection) else _BEGIN_RECORD[-1:]
     with cursors_of(connection, ClientCursor), connection.cursor() as cursor:
-        cursor.execute(f"{settings}SAVEPOINT {_SAVEPOINT}")
-    return _SAVEPOINT
+        cursor.execute("; ".join(commands))
+
+
+def _is_in_worker(connection: BaseDatabaseWrapper) -> bool:
+    return getattr(connection, "pgjobs_is_watched", False)
+
+
+class _FirstCursor(PrefacedCursor):
+    preface = _BEGIN_RECORD
+
+
+@dataclass(slots=True)
+class Recorder:
+    """An executor that does ``begin_record`` in the round trip of its first statement."""
+
+    connection: BaseDatabaseWrapper
+    _has_begun: bool = False
+
+    def cursor(self) -> Any:
+        """Return one of Django's cursors, so that execute wrappers see the statement."""
+        if not self._has_begun:
+            self._has_begun = True
+            if self._can_pipeline():
+                with cursors_of(self.connection, _FirstCursor):
+                    return self.connection.cursor()
+            begin_record(self.connection)
+        return cursor_of(self.connection)
+
+    def undo(self) -> None:
+        """Roll back our writes after an error, and keep the handler's."""
+        self.connection.savepoint_rollback(_SAVEPOINT)
+
+    def _can_pipeline(self) -> bool:
+        wrapper, raw = self.connection, self.connection.connection
+        # Django's query log can't show a pipeline.
+        if not (_is_in_worker(wrapper) and can_pipeline()) or wrapper.queries_logged:
+            return False
+        # If the handler has run no query, psycopg has yet to send BEGIN.
+        return raw is not None and raw.info.transaction_status == TransactionStatus.INTRANS
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.store.connections.placeholders import NumberedCursor, numbered
+from django_pgjobs.store.connections.placeholders import NumberedCursor, _numbered, numbered
 from django_pgjobs.store.connections.sessions import connect
 from django_pgjobs.store.monitoring.jobs import comment_of
 
@@ -31,19 +31,19 @@ def test_values_go_where_their_names_were(tables):
 
 
 def test_a_jobs_comment_is_sent_but_not_cached(connection):
-    numbered.cache_clear()
+    _numbered.cache_clear()
     for job_id in range(3):
         query = f"{comment_of(job_id)} SELECT current_query()"
         assert NumberedCursor(connection).execute(query, {}).fetchall() == [(query,)]
 
-    assert numbered.cache_info().currsize == 1
+    assert _numbered.cache_info().currsize == 1
 
 
 def test_the_cache_does_not_keep_every_text():
     for trace in range(2000):
         numbered(f"SELECT 1 /* trace={trace} */")
 
-    assert numbered.cache_info().currsize < 1000
+    assert _numbered.cache_info().currsize < 1000
 
 
 def test_a_value_that_is_missing_is_named(tables):

@@ -21,13 +21,15 @@ from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.execution import Execution
 from tests import factories
+from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer
 
 
-@pytest.fixture
-def run(connection):
+@pytest.fixture(params=[True, False], ids=["in a worker", "in a test"])
+def run(connection, request, monkeypatch):
     """Return a function that claims one job and runs it with an atomic handler."""
+    monkeypatch.setattr(connections["default"], "pgjobs_is_watched", request.param, raising=False)
     watch = DeadlineWatch()
 
     def run(function, **fields):
@@ -151,6 +153,30 @@ def test_a_success_is_recorded_again_if_its_partition_was_being_attached(run):
 
     assert (type(outcome), failures) == (Recorded, [])
     assert Group.objects.count() == 1
+
+
+def test_a_handler_without_a_query_is_recorded(run):
+    def handler():
+        return 7
+
+    assert isinstance(run(handler), Recorded)
+    assert CompletedJob.objects.get().result == 7
+
+
+def test_a_transaction_that_the_server_has_ended_fails_with_its_reason(run, connection):
+    """Without the reason, this would pass for an outage, and not count as an attempt."""
+
+    def handler():
+        with connections["default"].cursor() as cursor:
+            session = "SELECT 1 FROM pg_stat_activity WHERE pid = %s"
+            pid = cursor.connection.info.backend_pid
+            cursor.execute("SET LOCAL idle_in_transaction_session_timeout = 50")
+        wait_until(lambda: not connection.execute(session, [pid]).fetchall(), "the session ends")
+
+    outcome = run(handler)
+
+    assert outcome.outcome is Outcome.FAILED
+    assert "idle-in-transaction" in outcome.error_message
 
 
 def test_a_broken_transaction_is_a_failure(run):

@@ -44,6 +44,7 @@ def level(request, tables, monkeypatch):
     """Set one level in Django's options, and the other as the session's default."""
     wrapper = connections["default"]
     wrapper.close()
+    monkeypatch.setattr(wrapper, "pgjobs_is_watched", True, raising=False)
     options = wrapper.settings_dict["OPTIONS"]
     if request.param == "serializable":
         monkeypatch.setitem(options, "options", "-c default_transaction_isolation=serializable")

@@ -154,9 +154,10 @@ def test_the_server_ends_the_transaction_of_a_worker_that_freezes_before_its_com
     timeouts = []
 
     def execute(execute, sql, params, many, context):
+        result = execute(sql, params, many, context)
         if "complete_jobs" in sql:
             timeouts.append(query("SHOW idle_in_transaction_session_timeout"))
-        return execute(sql, params, many, context)
+        return result
 
     with connections["default"].execute_wrapper(execute):
         running.job()

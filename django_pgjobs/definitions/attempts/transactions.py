@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from django.db import OperationalError, connections, transaction
 
-from ...store.handlers import begin_record
 from ...store.outages import is_unavailable
 
 if TYPE_CHECKING:
@@ -39,10 +38,9 @@ class HandlerTransaction:
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
             yield
 
-    def begin_record(self) -> str:
-        """Note that the project's code has returned. Return a savepoint."""
+    def note_returned(self) -> None:
+        """Note that the project's code has returned."""
         self._has_returned = True
-        return begin_record(connections[self.context.database])
 
     @property
     def is_recording(self) -> bool:

@@ -16,7 +16,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...exceptions import LeaseLost
 from ...outcomes import Suspended
 from ...store.cursors import take_cursor
-from ...store.handlers import unless_changed
+from ...store.handlers import begin_record, unless_changed
 from ...store.outages import is_unavailable
 from ...store.steps import Step, read_steps, reset_attempts, save_step
 from ..arguments.payloads import encode
@@ -81,7 +81,8 @@ class Records:
         try:
             with own.open():
                 step = replace(step, result=self._seal(step, function()))
-                own.begin_record()
+                own.note_returned()
+                begin_record(self.connection)
                 self._save(step, started)
         except Error as error:
             if own.may_repeat_after(error):

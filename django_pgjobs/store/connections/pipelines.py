@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import psycopg
 from psycopg import errors
@@ -18,20 +18,41 @@ from psycopg.adapt import PyFormat, Transformer
 from psycopg.pq import ExecStatus
 from psycopg.pq.abc import PGconn, PGresult
 
-from ...adapters.psycopg import error_of, run_pipeline
+from ...adapters.psycopg import PIPELINES, error_of, run_pipeline
 from .bounded import BoundedConnection
 from .hidden_values import hide_details
-from .placeholders import numbered
+from .placeholders import NumberedCursor, numbered
 
 Statement = tuple[str, Mapping[str, Any]]
 
 _numbers: Final = count(1)
 
 
+def can_pipeline() -> bool:
+    """Return whether this module works with the installed libpq and psycopg."""
+    return psycopg.capabilities.has_pipeline() and PIPELINES.holds
+
+
+class PrefacedCursor(NumberedCursor):
+    """Sends the commands in ``preface`` together with a statement. Read it with ``fetchall``."""
+
+    preface: Sequence[str] = ()
+
+    def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
+        """As in psycopg, except that it never begins a transaction."""
+        commands: list[Statement] = [(command, {}) for command in self.preface]
+        self._last_rows = execute_pipelined(self.connection, [*commands, (query, params)])[-1]
+        return self
+
+    def fetchall(self) -> list[Any]:
+        """Return the rows of the statement."""
+        return self._last_rows
+
+
 def execute_pipelined(
     connection: psycopg.Connection[Any], statements: Sequence[Statement]
 ) -> list[list[tuple[Any, ...]]]:
-    """Execute statements that return rows in one implicit transaction; return the rows of each.
+    """Execute statements in the open transaction or an implicit one; return the rows of each.
 
     Raises:
         psycopg.Error: one failed, and all are rolled back; or the connection broke, and is closed.

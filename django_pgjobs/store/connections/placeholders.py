@@ -32,18 +32,22 @@ class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, with ``query`` a text and ``params`` a mapping."""
-        # In a handler, a comment with the job's id comes first, which must stay out of the cache.
-        start = query.find("*/") + 2 if query.startswith(JOB_COMMENT) else 0
-        text, names = numbered(query[start:])
-        text = query[:start].encode() + text
+        text, names = numbered(query)
         values: Mapping[str, Any] = params
         return super().execute(text, [values[name] for name in names], **options)
 
 
-# Bounded, because a project's execute wrappers may add other unique text, such as a trace id.
-@lru_cache(maxsize=512)
 def numbered(query: str) -> tuple[bytes, list[str]]:
     """Return a query with ``$1`` for ``%(name)s``, and the names in the order of their numbers."""
+    # In a handler, a comment with the job's id comes first, which must stay out of the cache.
+    start = query.find("*/") + 2 if query.startswith(JOB_COMMENT) else 0
+    text, names = _numbered(query[start:])
+    return query[:start].encode() + text, names
+
+
+# Bounded, because a project's execute wrappers may add other unique text, such as a trace id.
+@lru_cache(maxsize=512)
+def _numbered(query: str) -> tuple[bytes, list[str]]:
     names: list[str] = []
 
     def number(found: re.Match[str]) -> str:

@@ -131,6 +131,11 @@ class Session:
             track(self._connection)
         return self._connection
 
+    @property
+    def round_trip(self) -> float:
+        """The latency of the current connection in seconds, or 0 while it is unknown."""
+        return self._connection.round_trip if self._connection else 0.0
+
     def note_error(self, error: psycopg.Error) -> None:
         """Close the connection if a new one might not have this error."""
         connection = self._connection
@@ -166,6 +171,8 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     connection.response_timeout = options.response_timeout.total_seconds()
     connection.autocommit = True
     connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+    # Setting those two counted as a response, although nothing was sent.
+    connection.round_trip = 0.0
     if isinstance(connection, StatelessConnection):
         connection.prepare_threshold = None
         connection.cursor_factory = StatelessCursor

@@ -24,10 +24,9 @@ from typing import Any, Final, Self, cast
 import psycopg
 from psycopg.pq import TransactionStatus
 
-from ...adapters.psycopg import PIPELINES
 from .bounded import BoundedConnection
 from .hidden_values import HideErrorDetails, details_hidden
-from .pipelines import Statement, execute_pipelined
+from .pipelines import Statement, can_pipeline, execute_pipelined
 
 Params = Mapping[str, Any] | Sequence[Any] | None
 
@@ -109,7 +108,7 @@ def execute_together(
         cursor.execute_together(statements)
         indexes = range(_FIRST, _FIRST + len(statements))
         return [cursor.set_result(index).fetchall() for index in indexes]
-    if psycopg.capabilities.has_pipeline() and PIPELINES.holds:
+    if can_pipeline():
         return execute_pipelined(connection, statements)
     # If the client freezes in between, idle_in_transaction_session_timeout releases its locks.
     with details_hidden(), connection.transaction():

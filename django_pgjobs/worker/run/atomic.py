@@ -26,7 +26,14 @@ from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId
 from ...store.finish import EndedJob, Recorded, Success, complete_jobs
-from ...store.handlers import hold_job, read_receipt, recheck_job, save_receipt, unless_changed
+from ...store.handlers import (
+    Recorder,
+    hold_job,
+    read_receipt,
+    recheck_job,
+    save_receipt,
+    unless_changed,
+)
 from ..attempts import Attempt
 from .reporting import log
 
@@ -54,7 +61,8 @@ def run_atomically(
         with own.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.
             success = call()
-            outcome = _record(connection, success, own.begin_record(), worker_id)
+            own.note_returned()
+            outcome = _record(connection, success, worker_id)
     except BaseException as error:
         if own.may_repeat_after(error):
             raise Snooze(0) from error
@@ -72,15 +80,16 @@ def run_atomically(
 
 
 def _record(
-    connection: BaseDatabaseWrapper, success: Success, savepoint: str, worker_id: WorkerId
+    connection: BaseDatabaseWrapper, success: Success, worker_id: WorkerId
 ) -> Recorded | Success:
     key = success.id, success.fence_token
+    recorder = Recorder(connection)
     try:
-        written = _complete(connection, success, savepoint, worker_id)
+        written = _complete(recorder, success, worker_id)
     except OperationalError as error:
         if not isinstance(error.__cause__, SerializationFailure):
             raise
-        connection.savepoint_rollback(savepoint)
+        recorder.undo()
         with unless_changed(connection):
             _check(success, hold_job(connection, *key))
             save_receipt(connection, success)
@@ -91,17 +100,15 @@ def _record(
     return Recorded(*key, written[0].batch_id)
 
 
-def _complete(
-    connection: BaseDatabaseWrapper, success: Success, savepoint: str, worker_id: WorkerId
-) -> list[EndedJob]:
+def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:
     for _ in range(_TRIES - 1):
         try:
-            return complete_jobs(connection, [success], worker_id=worker_id)
+            return complete_jobs(recorder, [success], worker_id=worker_id)
         except IntegrityError as error:
             if not isinstance(error.__cause__, CheckViolation):
                 raise
-            connection.savepoint_rollback(savepoint)
-    return complete_jobs(connection, [success], worker_id=worker_id)
+            recorder.undo()
+    return complete_jobs(recorder, [success], worker_id=worker_id)
 
 
 def _check(success: Success, found: list[bool]) -> None:
