@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
 from ..exceptions import EnqueueError
-from .connections.arrays import bigints
 from .execute import Executor, execute, fetch_rows, fetch_values, run
 from .handlers import has_transaction, recheck_job
 
@@ -230,8 +229,3 @@ def delete_steps(
 ) -> None:
     """Delete the steps and messages of dropped history. See sql/steps/delete_steps.sql."""
     execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})
-
-
-def resume_waiters(connection: Executor, ids: Iterable[int]) -> list[str]:
-    """Resume waiters, and return their queues. See sql/steps/resume_waiters.sql."""
-    return fetch_values(connection, "steps/resume_waiters", {"ids": bigints(ids)})
