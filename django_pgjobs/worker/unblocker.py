@@ -66,19 +66,30 @@ class Unblocker:
         self, connection: psycopg.Connection[Any], ended: Iterable[ClaimedJob]
     ) -> None:
         """Unblock jobs that may have been waiting for the ``ended`` attempts."""
-        self.unblock(connection, {gate: job.tenant_id for job in ended for gate in job.gates})
+        self.unblock(connection, gates_held_by(ended))
 
     def unblock(self, connection: psycopg.Connection[Any], gates: Mapping[str, int]) -> int:
         """Unblock jobs and return how many. ``gates`` maps each to the tenant it served last."""
+        queues = self.make_pending(connection, gates)
+        self.announce(connection, queues)
+        return sum(queues.values())
+
+    def make_pending(
+        self, connection: psycopg.Connection[Any], gates: Mapping[str, int]
+    ) -> Mapping[str, int]:
+        """Unblock jobs without waking any worker. Return their number in each queue."""
         if not gates:
-            return 0
+            return {}
         unblocked = unblock_waiting(connection, gates)
         self._note_times(unblocked.limits)
-        for queue, jobs in unblocked.queues.items():
+        return unblocked.queues
+
+    def announce(self, connection: psycopg.Connection[Any], queues: Mapping[str, int]) -> None:
+        """Have this worker claim newly pending jobs, and wake others if it lacks the slots."""
+        for queue, jobs in queues.items():
             others = jobs - self._prefer(queue)
             if others > 0 and self._listen:
                 wake_workers(connection, queue=queue, count=others)
-        return unblocked.queues.total()
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
         """Unblock jobs at every gate, like the maintenance process, and return how many."""
@@ -95,6 +106,11 @@ class Unblocker:
                 if limit.opens_in is not None:
                     at = monotonic() + limit.opens_in.total_seconds()
                     self._due[limit.gate] = (at, limit.last_tenant)
+
+
+def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:
+    """Map the gates that may open when these attempts end to the tenant that each served last."""
+    return {gate: job.tenant_id for job in jobs for gate in job.gates}
 
 
 def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.claim import queue_order
 from django_pgjobs.worker.claim.idleness import POLL_EVERY
 from django_pgjobs.worker.worker import Worker, WorkerOptions
@@ -64,6 +65,7 @@ def test_the_claimer_then_waits_no_longer_than_between_two_polls(connection, mon
         return condition()
 
     monkeypatch.setattr(feed.in_flight, "wait_for", wait_for)
+    monkeypatch.setattr(Session, "round_trip", 0.001)
     fill(connection, 1, 1)
     feed.claimer.prefer("default")
 

@@ -18,7 +18,9 @@ from tests.worker.claims import claimer, fill
 @pytest.fixture
 def finder(connection):
     context = SimpleNamespace(
-        session=SimpleNamespace(connection=connection), order=QueueOrder({"default": 1})
+        session=SimpleNamespace(connection=connection),
+        order=QueueOrder({"default": 1}),
+        stretch=lambda seconds, trips: seconds,
     )
     return WorkFinder(context=context, discovers_queues=False)
 

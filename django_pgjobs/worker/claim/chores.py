@@ -14,6 +14,7 @@ from ..finish.tally import Tally
 from .admission import Admission
 from .context import ClaimContext
 from .orphans import OrphanedClaims
+from .queue_order import EMPTY_FOR
 
 #: Seconds between checks for prefetched jobs that have waited too long.
 CHECK_PREFETCH_EVERY: Final = 0.5
@@ -23,6 +24,9 @@ DISCOVER_EVERY: Final = 5.0
 
 #: Seconds between staging runs of a busy worker.
 STAGE_EVERY: Final = 0.1
+
+#: The fewest round trips between a busy worker's checks for due jobs, and of its empty queues.
+CHECK_EVERY_TRIPS: Final = 25
 
 _MAX_STAGED: Final = 1_000
 
@@ -43,6 +47,7 @@ class Chores:
 
     def run(self) -> None:
         """Requeue orphaned and stalled jobs, sync breaker counts, and prepare the gates."""
+        self.context.order.trust_for(self.context.stretch(EMPTY_FOR, trips=CHECK_EVERY_TRIPS))
         self.release_orphans()
         if monotonic() >= self._check_prefetch_at:
             self.release_stalled()
@@ -75,8 +80,9 @@ class WorkFinder:
     def stage(self, now: datetime | None) -> bool:
         """Make the jobs pending that are due by ``now``. Return whether there were any."""
         result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
-        self._stage_at = monotonic() + STAGE_EVERY
         self._note_next_job(result.next_due)
+        longest = self.context.stretch(STAGE_EVERY, trips=CHECK_EVERY_TRIPS)
+        self._stage_at = monotonic() + max(STAGE_EVERY, min(longest, self.due_in()))
         return result.staged > 0
 
     def poll(self) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
+from typing import Final
 
 from ...store.claim import ClaimedJob
 from ..service_thread import ServiceThread
@@ -15,6 +16,9 @@ from .chores import CHECK_PREFETCH_EVERY, Chores, WorkFinder
 from .context import ClaimContext
 from .fetcher import Fetcher
 from .idleness import FULL_AFTER, POLL_EVERY
+
+#: Round trips in which a small job runs, is recorded and unblocks the next one.
+_HANDOFF_TRIPS: Final = 8
 
 
 class Claimer(ServiceThread):
@@ -134,7 +138,8 @@ class Claimer(ServiceThread):
 
     def _pause(self) -> None:
         """Wait for a wake-up, but only briefly: no claim has proved that every queue is empty."""
-        timeout = min(POLL_EVERY, self.finder.due_in(), self._chores.due_in())
+        longest = self._context.stretch(POLL_EVERY, trips=_HANDOFF_TRIPS)
+        timeout = min(longest, self.finder.due_in(), self._chores.due_in())
         self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=timeout)
 
     def _sleep(self) -> None:

@@ -27,3 +27,11 @@ class ClaimContext:
     turns: Turns
     stopping: threading.Event
     random: Random
+
+    def stretch(self, seconds: float, *, trips: int) -> float:
+        """Lengthen an interval to some round trips, but not beyond the poll interval.
+
+        Otherwise the claimer of a distant server would spend its time on periodic checks.
+        """
+        longest = self.settings.poll_interval.total_seconds()
+        return max(seconds, min(trips * self.session.round_trip, longest))

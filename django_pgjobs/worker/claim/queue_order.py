@@ -48,6 +48,7 @@ class QueueOrder:
         self._is_strict = is_strict
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
+        self._empty_for = EMPTY_FOR
         self._virtual_time = 0.0
         #: When each queue that was given to ``add`` last had jobs.
         self._used_at: dict[str, float] = {}
@@ -129,9 +130,14 @@ class QueueOrder:
         weight = self._weights.get(queue, DEFAULT_WEIGHT)
         self._positions[queue] = self._virtual_time + jobs / weight
 
+    def trust_for(self, seconds: float) -> None:
+        """Replace ``EMPTY_FOR``, except in strict order, where priority outranks throughput."""
+        if not self._is_strict:
+            self._empty_for = seconds
+
     def note_empty(self, queue: str) -> None:
         """Note that a claim found ``queue`` empty."""
-        self._empty_until[queue] = monotonic() + EMPTY_FOR
+        self._empty_until[queue] = monotonic() + self._empty_for
 
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again, so that it no longer comes last."""
@@ -142,7 +148,7 @@ class QueueOrder:
     def note_listed(self, queues: Iterable[str]) -> None:
         """Note that only ``queues`` have pending jobs, so that no other is tried."""
         self.active = {queue for queue in queues if queue in self._weights}
-        self._listed_until = monotonic() + EMPTY_FOR
+        self._listed_until = monotonic() + self._empty_for
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve these queues too, with the default weight."""

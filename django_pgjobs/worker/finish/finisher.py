@@ -39,7 +39,7 @@ from ..outages import describe
 from ..run.endings import released, settled
 from ..run.reporting import report_interrupted
 from ..service_thread import ServiceThread
-from ..unblocker import Unblocker
+from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
 from .tally import Tally
@@ -178,14 +178,20 @@ class Finisher(ServiceThread):
             instead = self._reduce(batch, error)
         else:
             self._batches.popleft()
-            self._in_flight.remove([attempt for attempt, _ in batch])
-            # Best effort: if this fails, the maintenance process unblocks the jobs.
-            self._unblocker.unblock_after(
-                self._session.connection, [attempt.job for attempt, _ in batch]
-            )
+            self._hand_off([attempt for attempt, _ in batch])
             return
         self._batches.popleft()
         self._batches.extendleft(reversed(instead))
+
+    def _hand_off(self, ended: Sequence[Attempt]) -> None:
+        """Unblock the next jobs, then free the slots: an earlier claim would find nothing."""
+        gates = gates_held_by(attempt.job for attempt in ended)
+        try:
+            # Best effort: if this fails, the maintenance process unblocks the jobs.
+            queues = self._unblocker.make_pending(self._session.connection, gates)
+        finally:
+            self._in_flight.remove(ended)
+        self._unblocker.announce(self._session.connection, queues)
 
     def _gather(self) -> list[Ended]:
         """Wait for an outcome, and return it with any others that are already queued."""

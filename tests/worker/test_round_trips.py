@@ -1,0 +1,225 @@
+"""The round trips of jobs and handoffs, counted on the wire."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from django.contrib.auth.models import Group
+from django.db import connections
+from psycopg.errors import LockNotAvailable
+
+from benchmarks.distance import Distance
+from django_pgjobs import Limit
+from django_pgjobs.conf import get_settings
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.store.connections.sessions import Session, SessionOptions
+from django_pgjobs.store.finish import Success
+from django_pgjobs.worker import unblocker
+from django_pgjobs.worker.claim import chores, idleness, queue_order
+from django_pgjobs.worker.finish import tally
+from django_pgjobs.worker.run.atomic import run_atomically
+from django_pgjobs.worker.worker import Worker, WorkerOptions
+from tests.app.jobs import noop
+from tests.fix_database import url_of
+from tests.worker.turns import registry_of
+
+
+@pytest.fixture
+def distance(connection, monkeypatch):
+    """Connect through a proxy that counts round trips."""
+    wrapper = connections["default"]
+    with Distance(url_of(connection), 0.001) as distance, monkeypatch.context() as patch:
+        wrapper.close()
+        patch.setitem(wrapper.settings_dict, "PORT", distance.port)
+        yield distance
+        wrapper.close()
+
+
+class SteppedWorker:
+    """A worker with three queues, whose threads and clock the test advances."""
+
+    def __init__(self, *, is_strict=False, **job):
+        options = WorkerOptions(
+            queues=dict.fromkeys(["first", "second", "default"], 1),
+            is_strict=is_strict,
+            concurrency=10,
+            async_concurrency=1,
+            settings=replace(get_settings(), poll_interval=timedelta(seconds=1)),
+        )
+        (self.feed,) = Worker(options, registry_of(**job))._feeds
+        self.now = 1000.0
+        self.waits = []
+
+    def wait_for(self, condition, *, timeout):
+        self.waits.append(timeout)
+        return condition()
+
+    def claim(self):
+        self.feed.claimer.take_step()
+        (attempt,) = self.feed.in_flight.all()
+        return attempt
+
+    def finish(self, attempt, outcome=None):
+        self.feed.finisher.submit(attempt, outcome or Success(*attempt.key, None))
+        self.feed.finisher.take_step()
+
+    def run_job(self):
+        self.finish(self.claim())
+
+
+@pytest.fixture
+def new_worker(distance, monkeypatch):
+    """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
+    with ExitStack() as stack:
+
+        def new_worker(latency=0.0, **options):
+            worker = SteppedWorker(**options)
+            monkeypatch.setattr(Session, "round_trip", latency)
+            monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
+            for module in (chores, idleness, queue_order, tally, unblocker):
+                monkeypatch.setattr(module, "monotonic", lambda: worker.now)
+            stack.callback(worker.feed.claimer._session.close)
+            stack.callback(worker.feed.finisher._session.close)
+            return worker
+
+        yield new_worker
+
+
+def trips_of(distance, call, *, after=0):
+    """Count the round trips of a call, after some that connect and prepare statements."""
+    for _ in range(after):
+        call()
+    before = len(distance.trips)
+    call()
+    return len(distance.trips) - before
+
+
+def enqueue(*, is_chain=False, **using):
+    last = noop.using(**using).enqueue()
+    for _ in range(7):
+        last = noop.using(**using, **({"after": last} if is_chain else {})).enqueue()
+
+
+@pytest.mark.parametrize(
+    ("using", "job", "trips"),
+    [
+        ({"is_chain": True}, {}, 3),
+        ({"group": "one"}, {}, 4),
+        ({}, {"limits": (Limit("one", at_a_time=1),)}, 4),
+    ],
+    ids=["chain", "group", "limit"],
+)
+def test_the_round_trips_of_a_handoff(distance, new_worker, using, job, trips):
+    enqueue(**using)
+
+    assert trips_of(distance, new_worker(**job).run_job, after=5) == trips
+
+
+def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worker, monkeypatch):
+    """BEGIN, the query, the record and COMMIT. The finisher adds none."""
+    noop.enqueue()
+    monkeypatch.setattr(connections["default"], "pgjobs_is_watched", True, raising=False)
+    worker = new_worker()
+    attempt = worker.claim()
+    assert worker.feed.finisher._session.connection
+
+    def handler():
+        return Success(*attempt.key, str(Group.objects.count()))
+
+    def run():
+        outcome = run_atomically(attempt, handler, worker_id=attempt.context.worker_id)
+        worker.finish(attempt, outcome)
+
+    assert trips_of(distance, run) == 4
+    assert CompletedJob.objects.get().result == 0
+
+
+def test_the_next_job_is_pending_before_the_slot_is_free(new_worker, monkeypatch):
+    enqueue(group="one")
+    worker, pending = new_worker(), []
+    remove = worker.feed.in_flight.remove
+
+    def look_and_remove(attempts):
+        pending.append(ActiveJob.objects.filter(status="pending").count())
+        remove(attempts)
+
+    monkeypatch.setattr(worker.feed.in_flight, "remove", look_and_remove)
+    worker.run_job()
+
+    assert pending == [1]
+
+
+def test_a_failure_to_unblock_still_frees_the_slot(new_worker, connection):
+    enqueue(group="one")
+    worker = new_worker()
+    attempt = worker.claim()
+
+    with connection.transaction():
+        connection.execute("LOCK job_places IN SHARE MODE")
+        with pytest.raises(LockNotAvailable):
+            worker.finish(attempt)
+
+    assert (CompletedJob.objects.count(), len(worker.feed.in_flight)) == (1, 0)
+
+
+@pytest.mark.parametrize(
+    ("options", "seconds", "checks"),
+    [
+        ({"latency": 0.001}, 0.2, 3),
+        ({"latency": 0.04}, 0.9, 0),
+        ({"latency": 0.04, "is_strict": True}, 0.2, 2),
+        ({"latency": 0.5}, 1.1, 3),
+    ],
+    ids=["near", "far", "far and strict", "after the poll interval"],
+)
+def test_a_distant_worker_checks_for_other_jobs_less_often(
+    distance, new_worker, options, seconds, checks
+):
+    """The checks are a claim for each of the two empty queues, and one run of staging."""
+    worker = new_worker(**options)
+
+    def trips_after(seconds):
+        worker.now += seconds
+        noop.enqueue()
+        return trips_of(distance, worker.run_job)
+
+    for _ in range(3):
+        trips_after(2)
+
+    assert trips_after(seconds) - trips_after(0) == checks
+
+
+def test_a_distant_worker_stages_a_job_that_it_knows_to_be_due(new_worker):
+    worker = new_worker(latency=0.04)
+    finder = worker.feed.claimer.finder
+    noop.using(delay=timedelta(hours=1)).enqueue()
+    due = ActiveJob.objects.get().scheduled_at
+    finder.stage(due - timedelta(seconds=0.2))
+
+    worker.now += 0.3
+    finder.stage_if_due(due)
+
+    assert ActiveJob.objects.get().status == "pending"
+
+
+def test_a_distant_claimer_waits_for_a_handoff_instead_of_polling(new_worker):
+    enqueue(is_chain=True)
+    worker = new_worker(latency=0.04)
+    worker.run_job()
+
+    worker.claim()
+
+    assert worker.waits[-1] == 8 * 0.04
+
+
+@pytest.mark.parametrize("keeps_state", [True, False])
+def test_a_session_knows_its_latency(distance, keeps_state):
+    with closing(Session("default", "test", SessionOptions(keeps_state=keeps_state))) as session:
+        session.connection.execute("SELECT 1")
+        latency = session.round_trip
+        session.connection.execute("SELECT pg_sleep(0.02)")
+
+        assert 0.001 <= session.round_trip <= latency
