@@ -65,6 +65,7 @@ from .celery_results import ResultPruner
 from .cron.overdue_schedules import ScheduleWatch
 from .cron.scheduler import Scheduler, SlotPruner
 from .inspector import Inspector
+from .lookout import TICK, Lookout
 from .partitions import HistoryPruner, IdRangeKeeper, Partitioner
 from .presence import PresenceKeeper
 from .quotas import BacklogCounter, QuotaKeeper
@@ -77,7 +78,7 @@ from .unblocking.breakers import BreakerKeeper
 from .unblocking.gate_changes import GateWatcher
 from .unblocking.gates import GateKeeper, GatePruner
 from .unblocking.pauses import PauseKeeper
-from .unblocking.steps import Resumer
+from .unblocking.steps import Resumer, WaitSweeper
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -102,7 +103,7 @@ _LONGEST_SERVICE_RETRY: Final = 15.0
 
 
 class Maintainer:
-    """Runs every service at its interval while this process is the leader.
+    """Runs every service that has work at its interval, while this process is the leader.
 
     An error aborts the current step, never the loop. After an outage or a lock timeout, the
     service runs again within seconds, however long its interval is.
@@ -129,7 +130,8 @@ class Maintainer:
         self._leader_id = new_process_id()
         self._stopping = threading.Event()
         self._is_leader = False
-        self._renew_at = 0.0
+        self._renew_at = self._look_at = 0.0
+        self._lookout = Lookout()
         self._due: dict[str, float] = {}
         self._failures: Counter[str] = Counter()
         #: Grows with each pass of the loop and each step, so that a watchdog can detect a stall.
@@ -160,6 +162,7 @@ class Maintainer:
             PauseKeeper(listen=settings.listen),
             Stager(listen=settings.listen),
             Resumer(listen=settings.listen),
+            WaitSweeper(listen=settings.listen),
             # Before the scheduler, to report what became overdue while maintenance was down.
             ScheduleWatch(),
             BreakerKeeper(listen=settings.listen),
@@ -270,6 +273,8 @@ class Maintainer:
         leads = self._lead()
         if leads != self._is_leader:
             self._is_leader = leads
+            # A crash of the server or of another leader may have lost the records of some work.
+            self._lookout = Lookout()
             logger.info(
                 "maintenance %s: process=%s",
                 "became leader" if leads else "is on standby",
@@ -277,11 +282,29 @@ class Maintainer:
             )
         if not leads:
             return _RETRY * (1 + self._random.random())
+        if monotonic() >= self._look_at:
+            self._look()
         # An outage ends the pass. If it hits only one service, as a full disk can, that goes last.
         for service in sorted(self._services, key=lambda one: self._failures[one.name]):
-            if monotonic() >= self._due.get(service.name, 0.0) and not self._stopping.is_set():
+            if monotonic() >= self._next_run(service.name) and not self._stopping.is_set():
                 self._run_in_turn(service)
-        return max(0.0, min([*self._due.values(), monotonic() + _RETRY]) - monotonic())
+        wake_at = min([*map(self._next_run, self._due), self._look_at, monotonic() + _RETRY])
+        return max(0.0, wake_at - monotonic())
+
+    def _look(self) -> None:
+        self._look_at = monotonic() + TICK
+        try:
+            self._lookout.look(self._session.connection)
+        except psycopg.Error as error:
+            self._look_at = monotonic() + _LONGEST_RETRY
+            if is_unavailable(error):
+                raise
+            # One locked table must not stop the services that don't use it.
+            self._session.note_error(error)
+            logger.warning("Cannot look for work, so all services will run: %s", _reason(error))
+
+    def _next_run(self, name: str) -> float:
+        return max(self._due[name], self._lookout.sleeps_until(name)) if name in self._due else 0.0
 
     def _lead(self) -> bool:
         """Acquire or renew leadership; return whether this process is the leader."""
@@ -301,11 +324,16 @@ class Maintainer:
         jitter = 0.9 + 0.2 * self._random.random()
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter
         try:
-            if self._run_service(service).is_blocked:
+            report = self._run_service(service)
+            self._lookout.note_run(service.name, report, monotonic())
+            if report.is_partial:
+                self._due[service.name] = min(self._due[service.name], monotonic() + TICK)
+            if report.is_blocked:
                 self._retry_soon(service)
             else:
                 del self._failures[service.name]
         except Exception as error:
+            self._lookout.wake(service.name)
             if not (isinstance(error, psycopg.Error) and is_transient(error)):
                 logger.exception("The maintenance service %r failed", service.name)
                 return

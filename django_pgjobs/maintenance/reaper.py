@@ -87,7 +87,9 @@ class Reaper:
                 record_reaper_run(connection, at=clock.now)
         # Set only now: a run has to succeed to show that there was no outage.
         self._last = this
-        return replace(report, is_waiting=_is_open(connection, self._waits_until, clock.now))
+        is_waiting = _is_open(connection, self._waits_until, clock.now)
+        # A sleep beyond the tolerance would look like an outage, and delay the next recovery.
+        return replace(report, is_waiting=is_waiting, max_sleep=self.lease.total_seconds() / 3)
 
     def _has_restarted(self, clock: ServerClock) -> bool:
         # The uptime is negative if the clock was set back.
@@ -110,8 +112,13 @@ class Reaper:
     ) -> Report:
         until = clock.now + grace
         expired = list_expiring_leases(connection, by=clock.now)
+        # A database that scales to zero has just started on every run. A single run must still
+        # wait for the leases that expired while it was off, or their jobs would never recover.
+        overdue = expired
+        if expired and self._has_restarted(clock):
+            overdue = list_expiring_leases(connection, by=clock.now - clock.uptime)
         extended = grant_grace(connection, grace=grace, now=clock.now)
-        self._waits_until = until if expired and not self._has_restarted(clock) else None
+        self._waits_until = until if overdue else None
         self._pauses_until = until if set(expired) - set(extended) else None
         return Report(notes={"grace": len(extended)} if extended else {})
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
+from math import inf
 from typing import Any, Protocol
 
 import psycopg
@@ -20,6 +21,8 @@ class Report:
         notes: additional values to log, by name.
         is_blocked: whether a lock kept the step from some of its work, which is retried soon.
         is_waiting: whether the step has started a grace period that a single run has to sit out.
+        is_partial: whether the step is part of a sweep, which continues within a second.
+        max_sleep: how many seconds the service may sleep, even if the lookout sees no work for it.
     """
 
     touched: Sequence[Any] = ()
@@ -27,6 +30,8 @@ class Report:
     notes: dict[str, Any] | None = None
     is_blocked: bool = False
     is_waiting: bool = False
+    is_partial: bool = field(default=False, compare=False)
+    max_sleep: float = field(default=inf, compare=False)
 
 
 class MaintenanceService(Protocol):
@@ -39,7 +44,7 @@ class MaintenanceService(Protocol):
 
     @property
     def interval(self) -> timedelta:
-        """The time between runs."""
+        """The time between runs, unless the service is asleep: see lookout.py."""
         ...
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:

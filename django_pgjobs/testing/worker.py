@@ -27,7 +27,7 @@ from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
 from ..maintenance.unblocking.breakers import BreakerKeeper
 from ..maintenance.unblocking.pauses import PauseKeeper
-from ..maintenance.unblocking.steps import Resumer
+from ..maintenance.unblocking.steps import Resumer, WaitSweeper
 from ..models import ActiveJob
 from ..states import Outcome
 from ..store.breakers import list_holders
@@ -207,7 +207,8 @@ class InlineWorker(Worker):
         # Unblocking also cancels jobs, which may enqueue their hooks or open other gates.
         if self._feed.unblocker.unblock_all(connection) or self._session.count_blocked() < blocked:
             return True
-        if Resumer(listen=False).run_once(connection, batch_size=_ALL).notes:
+        resumers = (Resumer(listen=False), WaitSweeper(listen=False))
+        if [one for one in resumers if one.run_once(connection, batch_size=_ALL).notes]:
             return True
         ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
         if ended.touched or ended.notes:

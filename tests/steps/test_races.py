@@ -10,7 +10,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import Message, operations
 from django_pgjobs.exceptions import LeaseLost
-from django_pgjobs.maintenance.unblocking.steps import Resumer
+from django_pgjobs.maintenance.unblocking.steps import Resumer, WaitSweeper
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.outcomes import Cancel, Suspended
@@ -39,6 +39,7 @@ def status(job) -> str:
 
 def maintain(connection) -> None:
     Resumer().run_once(connection, batch_size=10)
+    WaitSweeper().run_once(connection, batch_size=10)
 
 
 def suspend(worker, wait, between=lambda: None) -> None:
@@ -243,9 +244,9 @@ def test_the_sweep_reaches_every_waiting_job(connection, worker):
         suspend(worker, lambda context, child=child: context.wait_for_job("w", child.id))
     quick.cancel()
 
-    resumer = Resumer()
+    sweeper = WaitSweeper()
     for _ in range(2):
-        resumer.run_once(connection, batch_size=1)
+        sweeper.run_once(connection, batch_size=1)
 
     assert [row.pk for row in ActiveJob.objects.filter(status="pending")] == [last.id]
 

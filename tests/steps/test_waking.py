@@ -6,7 +6,7 @@ import pytest
 
 from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
-from django_pgjobs.maintenance.unblocking.steps import Resumer
+from django_pgjobs.maintenance.unblocking.steps import WaitSweeper
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
 from tests.steps.test_races import status, suspend
@@ -87,12 +87,9 @@ def test_a_batch_is_over_after_its_members_and_outsiders(wait_for, watch):
     assert status(job) == "pending"
 
 
-def test_the_sweep_is_rare_and_makes_up_for_a_lost_wake_up(wait_for, connection):
-    child, resumer = later.enqueue(), Resumer()
+def test_the_sweep_makes_up_for_a_lost_wake_up(wait_for, connection):
+    child = later.enqueue()
     wait_for("job", child)
-    resumer.run_once(connection, batch_size=10)
     child.cancel()
 
-    notes = [resumer.run_once(connection, batch_size=10).notes for _ in range(30)]
-
-    assert notes == [None] * 29 + [{"resumed": 1}]
+    assert WaitSweeper().run_once(connection, batch_size=10).notes == {"resumed": 1}

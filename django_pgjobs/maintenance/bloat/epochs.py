@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import timedelta
+from math import inf
 from typing import Any, Final
 
 import psycopg
@@ -16,7 +17,7 @@ from ...store.maintenance.epochs import Epochs, read_epochs
 from ..service import Report
 from .pending_epochs import PendingEpochs
 from .running_epochs import RunningEpochs
-from .waiting_floor import WaitingFloor
+from .waiting_floor import NO_FLOOR, WaitingFloor
 
 #: Start a new epoch after this many claims whose dead rows vacuum cannot remove.
 CLAIMS_PER_EPOCH: Final = 8_000
@@ -54,10 +55,19 @@ class EpochKeeper:
         running = self._running.step(connection, epochs, batch_size=batch_size)
         pending = self._pending.step(connection, epochs, batch_size=batch_size)
         self._waiting.step(connection, epochs)
-        self._positions = _positions_of(read_epochs(connection))
+        after = read_epochs(connection)
+        self._positions = _positions_of(after)
+        # These wait for the end of a transaction, which the lookout cannot see.
+        is_unsettled = (
+            after.epoch_low < after.epoch
+            or after.running_epoch_low < after.running_epoch
+            or after.waiting_floor > NO_FLOOR
+            or self._pending.has_late_writers
+        )
         return Report(
             touched=[*running, *pending],
             is_full=batch_size in {len(running), len(pending)},
+            max_sleep=0 if is_unsettled else inf,
         )
 
 

@@ -28,6 +28,9 @@ class LateWriters:
 
     _closings: list[_Closing] = field(default_factory=list, init=False)
 
+    def __bool__(self) -> bool:
+        return bool(self._closings)
+
     def close(self, connection: psycopg.Connection[Any], epoch: int) -> None:
         """Record the transactions that may still write into ``epoch``, which has just closed."""
         writers = list_writers(connection)

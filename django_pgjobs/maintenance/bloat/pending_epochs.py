@@ -44,6 +44,11 @@ class PendingEpochs:
         self._floors = FloorWriter(claims_per_epoch=self.claims_per_epoch)
         self._count_at = self.claims_per_epoch
 
+    @property
+    def has_late_writers(self) -> bool:
+        """Whether an open transaction may still write into a closed epoch."""
+        return bool(self._late)
+
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
     ) -> list[JobId]:

@@ -11,7 +11,7 @@ from ...store.maintenance.epochs import Epochs, find_waiting_floor, list_writers
 from .horizon import Age
 
 #: The floor at which the stager scans the whole index.
-_NO_FLOOR: Final = 1
+NO_FLOOR: Final = 1
 
 #: Maximum number of steps to wait for transactions that may still write below a new floor.
 _MAX_STEPS: Final = 8
@@ -43,10 +43,10 @@ class WaitingFloor:
         """Raise or lower the floor if needed."""
         is_pinned = self._age.is_pinned(epochs)
         claims = self._age.claims(epochs)
-        if epochs.waiting_floor > _NO_FLOOR and (
+        if epochs.waiting_floor > NO_FLOOR and (
             not is_pinned or epochs.has_future_floor or self._is_written(connection)
         ):
-            set_waiting_floor(connection, floor=_NO_FLOOR)
+            set_waiting_floor(connection, floor=NO_FLOOR)
             self._wanted, self._late, self._check_at = None, frozenset(), 1
         elif self._wanted is not None:
             self._raise(connection, epochs, self._wanted)

@@ -50,10 +50,10 @@ class BreakerKeeper:
             if change is not None and _apply(connection, change):
                 states[breaker.name] = changed[breaker.name] = change.state
         released = self._release(connection, states, batch_size)
-        prune_outcomes(connection, kept=_KEPT, limit=batch_size)
-        prune_breakers(connection, kept=_KEPT, limit=batch_size)
+        outcomes = prune_outcomes(connection, kept=_KEPT, limit=batch_size)
+        keys = prune_breakers(connection, kept=_KEPT, limit=batch_size)
         notes = dict(changed) | ({"released": sum(released)} if sum(released) else {})
-        return Report(notes=notes or None, is_full=any(count >= batch_size for count in released))
+        return Report(notes=notes or None, is_full=max(outcomes, keys, *released) >= batch_size)
 
     def _release(
         self, connection: psycopg.Connection[Any], states: dict[str, str], batch_size: int

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from math import inf
 from typing import Any
 
 import psycopg
@@ -56,7 +57,8 @@ class GateWatcher:
         self._gates |= dict.fromkeys(unsettled)
         is_busy = bool(unsettled and unblocked)
         is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_busy
-        return report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
+        report = report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
+        return replace(report, max_sleep=0 if self._gates else inf)
 
     def _new_room(self, connection: psycopg.Connection[Any]) -> list[str]:
         """Return the next gates of limits whose values were changed."""

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from math import inf
 from typing import Any
 
 import psycopg
 
-from ...gate_names import LIMIT
+from ...gate_names import BATCH, JOB, LIMIT
 from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
@@ -23,6 +24,7 @@ from ...store.gates.admission import (
     prune_uses,
     unblock_stalled,
 )
+from ...store.gates.dependencies import find_unsettled
 from ...store.keys import prune_keys
 from ..service import Report
 
@@ -51,12 +53,12 @@ class GateKeeper:
         unblocked = Counter(self._recall_stalled(connection, batch_size))
         called = unblock_waiting(connection, dict.fromkeys(lines, 0))
         self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
-        return report_unblocked(
-            connection,
-            unblocked + called.queues,
-            listen=self.listen,
-            is_full=len(refilled) >= batch_size,
-        )
+        queues, is_full = unblocked + called.queues, len(refilled) >= batch_size
+        report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)
+        # A locked dependent was skipped, and the end of the lock would not wake the service.
+        parents = [gate for gate in lines if gate.startswith((JOB, BATCH))]
+        is_unsettled = parents and find_unsettled(connection, parents)
+        return replace(report, is_partial=bool(self._after), max_sleep=0 if is_unsettled else inf)
 
     def _next_lines(self, connection: psycopg.Connection[Any]) -> list[str]:
         # The names of limits sort after those of all other gates.

@@ -19,16 +19,5 @@ SELECT breakers.name,
     coalesce(%(now)s::timestamptz, clock_timestamp()) - coalesce(breakers.opened_at, breakers.changed_at) AS changed_for,
     breakers.retry_at - coalesce(%(now)s::timestamptz, clock_timestamp()) AS retry_in
 FROM breakers
-CROSS JOIN LATERAL (
-    SELECT coalesce(sum(outcome_counts.successes), 0)::integer AS successes,
-        coalesce(sum(outcome_counts.failures), 0)::integer AS failures
-    FROM outcome_counts
-    WHERE outcome_counts.subject = @BREAKER_GATE || breakers.name
-        AND outcome_counts.counted_at > greatest(
-            breakers.changed_at,
-            CASE breakers.state WHEN 'closed'
-                THEN coalesce(%(now)s::timestamptz, clock_timestamp()) - breakers.period
-            END
-        )
-) AS counted
+CROSS JOIN LATERAL @recent_outcomes(breakers, coalesce(%(now)s::timestamptz, clock_timestamp())) AS counted
 ORDER BY breakers.name

@@ -5,7 +5,7 @@
 WITH due AS MATERIALIZED (
     SELECT pause.job_name
     FROM pgjobs_job_pauses AS pause
-    WHERE pause.paused_until <= statement_timestamp()
+    WHERE @is_over(pause)
     FOR UPDATE SKIP LOCKED
 ),
 resumed AS (

@@ -6,7 +6,7 @@ WITH due AS MATERIALIZED (
     SELECT queue_config.queue_name,
         queue_config.paused_until
     FROM queue_config
-    WHERE queue_config.paused_until <= statement_timestamp()
+    WHERE @is_over(queue_config)
     FOR NO KEY UPDATE SKIP LOCKED
 ),
 resumed AS (

@@ -23,18 +23,7 @@ SELECT cron_schedules.id,
     cron_schedules.last_job_id,
     coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
 FROM cron_schedules
-WHERE cron_schedules.enabled
-    AND cron_schedules.removed_at IS NULL
-    AND (
-        cron_schedules.next_run_at IS NULL
-        OR cron_schedules.next_run_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
-        -- A queued time whose previous job has finished. This avoids NOT EXISTS, for which the planner
-        -- may hash all of jobs_active.
-        OR (
-            cron_schedules.queued_slot_at IS NOT NULL
-            AND NOT @is_unfinished(cron_schedules.last_job_id)
-        )
-    )
+WHERE @is_schedule_due(cron_schedules, coalesce(%(now)s::timestamptz, statement_timestamp()))
 ORDER BY cron_schedules.next_run_at
 LIMIT %(limit)s::integer
 FOR NO KEY UPDATE OF cron_schedules SKIP LOCKED

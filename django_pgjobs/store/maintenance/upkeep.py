@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from ...states import JobStatus
-from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values
+from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,3 +165,8 @@ def lock_expired_history(connection: Executor, *, retention: timedelta, limit: i
     """Lock jobs that are past their retention. See sql/maintain/lock_expired_history.sql."""
     params = {"retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_expired_history", params)
+
+
+def find_maintenance_work(connection: Executor) -> list[tuple[str, bool, str | None]]:
+    """Return what each service may have to do. See sql/maintain/find_maintenance_work.sql."""
+    return run(connection, "maintain/find_maintenance_work", {})

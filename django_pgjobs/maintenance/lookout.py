@@ -1,0 +1,57 @@
+"""Idle maintenance: one statement a second tells which services have work. The others sleep."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ..store.execute import Executor
+from ..store.maintenance.upkeep import find_maintenance_work
+from .service import Report
+
+#: Seconds between two looks.
+TICK: Final = 1.0
+
+#: Seconds after which a sleeping service runs anyway, to prune its tables and as a safety net.
+LONGEST_SLEEP: Final = 300.0
+
+
+class Lookout:
+    """Knows which services may sleep. For a new lookout, all are awake until they have run.
+
+    A service wakes while its condition holds, when its mark changes, and when its last report says
+    so. Times are seconds on the monotonic clock.
+    """
+
+    def __init__(self) -> None:
+        self._marks: dict[str, str | None] = {}
+        self._idle: set[str] = set()
+        self._sweeping: set[str] = set()
+        self._wake_at: dict[str, float] = {}
+
+    def look(self, connection: Executor) -> None:
+        """Ask the database for work. If that fails, no service sleeps."""
+        self._idle.clear()
+        for name, has_work, mark in find_maintenance_work(connection):
+            if mark != self._marks.get(name):
+                self._marks[name] = mark
+                self.wake(name)
+            elif not has_work:
+                self._idle.add(name)
+
+    def wake(self, name: str) -> None:
+        """Keep a service awake until it has run."""
+        self._wake_at.pop(name, None)
+
+    def sleeps_until(self, name: str) -> float:
+        """Return when a service wakes at the latest, or zero if it is awake."""
+        may_sleep = name in self._idle and name not in self._sweeping
+        return self._wake_at.get(name, 0.0) if may_sleep else 0.0
+
+    def note_run(self, name: str, report: Report, now: float) -> None:
+        """Note that a service has run without an error."""
+        # A sweep that was under way may have passed the change that woke it, so another follows.
+        latest = self._wake_at.get(name, 0.0) if name in self._sweeping else now + LONGEST_SLEEP
+        self._wake_at[name] = min(latest, now + (0 if report.is_full else report.max_sleep))
+        self._sweeping.discard(name)
+        if report.is_partial:
+            self._sweeping.add(name)
