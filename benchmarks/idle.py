@@ -1,16 +1,24 @@
-"""``idle``: the CPU time that a worker without jobs uses, with one queue and with 1,000."""
+"""``idle``: the statements and CPU time of a worker without jobs."""
 
 from __future__ import annotations
 
 import os
+from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from time import monotonic, sleep
 from typing import Final
 
+import psycopg
 from django.db import connection
+
+from django_pgjobs import enqueue_many
 
 from .context import Context
 from .database import our_database
+from .peers import comparing
+from .peers.catalogue import PEERS
+from .statements import StatementCounter
 from .worker import worker
 
 _QUEUES: Final = (1, 1_000)
@@ -20,8 +28,96 @@ SELECT pid FROM pg_stat_activity
 WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()
 """
 
+_PEERS: Final = ("pgqueuer", "procrastinate")
+
+_ROWS_READ: Final = """
+SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0))::bigint FROM pg_stat_user_tables
+"""
+
+_WAITING: Final = 1_000
+
+#: Seconds to start, and for the server to publish the statistics of that.
+_WARM_UP: Final = 15
+
 
 def run(context: Context) -> None:
+    """Measure, print and record the CPU time, and then the statements."""
+    _report_cpu(context)
+    if "DATABASE_URL" in os.environ:
+        print("idle: statements are left out, they are counted on the temporary server only")
+        return
+    _count_ours(context)
+    _count_peers(context)
+    context.report.print_table(
+        "idle_statements", "idle: per minute", ["worker", "statements", "rows read"]
+    )
+
+
+def _count_ours(context: Context) -> None:
+    cases = {
+        "django-pgjobs": ([], None),
+        "with --maintain": (["--maintain"], None),
+        "and an unserved backlog": (["--maintain", "--queues=default"], _fill_unserved),
+        "and waiting workflows": (["--maintain"], _fill_waiting),
+    }
+    for name, (options, fill) in cases.items():
+        with our_database(context.server_url, "idle") as url, StatementCounter(url) as counter:
+            if fill:
+                fill()
+            connection.close()
+            with worker(*options, url=counter.url_for(url)):
+                _count(context, name, counter, url)
+
+
+def _fill_unserved() -> None:
+    from .jobs import nothing  # noqa: PLC0415
+
+    enqueue_many(nothing.using(queue="unserved").prepare() for _ in range(_WAITING))
+
+
+def _fill_waiting() -> None:
+    """Give each of many delayed jobs a dependent, and a suspended job that waits for it."""
+    from .jobs import nothing, wait_for  # noqa: PLC0415
+
+    parents = enqueue_many(nothing.using(delay=86_400).prepare() for _ in range(_WAITING))
+    enqueue_many(nothing.using(after=parent).prepare() for parent in parents)
+    enqueue_many(wait_for.prepare(job_id=parent.id) for parent in parents)
+    with worker("--maintain", "--until-empty") as child:
+        child.wait(300)
+
+
+def _count_peers(context: Context) -> None:
+    peers = [peer for peer in PEERS if peer.name in _PEERS and peer.name in context.peers]
+    with ExitStack() as stack:
+        for entry in comparing.set_up(stack, context, peers):
+            if entry.problem:
+                print(f"idle: {entry.peer.name} is left out: {entry.problem}")
+                continue
+            url = entry.program.url
+            with (
+                StatementCounter(url) as counter,
+                replace(entry.program, url=counter.url_for(url)).worker(),
+            ):
+                _count(context, entry.peer.name, counter, url)
+
+
+def _count(context: Context, name: str, counter: StatementCounter, url: str) -> None:
+    def read() -> tuple[int, int]:
+        with psycopg.connect(url) as direct:
+            return counter.statements, direct.execute(_ROWS_READ).fetchall()[0][0]
+
+    seconds = context.pick(60, 10)
+    sleep(context.pick(_WARM_UP, 5))
+    before = read()
+    sleep(seconds)
+    statements, rows = (
+        (new - old) * 60 // seconds for old, new in zip(before, read(), strict=True)
+    )
+    row = {"worker": name, "statements": statements, "rows read": rows}
+    context.report.add("idle_statements", row)
+
+
+def _report_cpu(context: Context) -> None:
     """Measure, print and record the share of a core that the worker and its backends use."""
     if not Path("/proc/self/stat").exists():
         print("idle: left out, there is no /proc")

@@ -161,3 +161,9 @@ def sleeper(context: JobContext) -> None:
     """Run a step, then sleep until after the benchmark."""
     context.step("step", int)
     context.sleep("sleep", timedelta(days=30))
+
+
+@job
+def wait_for(context: JobContext, job_id: int) -> None:
+    """Stay suspended until another job has finished."""
+    context.wait_for_job("other", job_id)
