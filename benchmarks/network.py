@@ -81,7 +81,7 @@ def _drain(
     ):
         fill()
         direct.execute("ANALYZE jobs_active, job_places, job_dependencies")
-        with worker(*options, conn_max_age=0, url=distance.url_for(url)):
+        with worker(*options, log_level="ERROR", conn_max_age=0, url=distance.url_for(url)):
             wait_until(lambda: not direct.execute("SELECT FROM jobs_active LIMIT 1").fetchall())
         ends = [at for (at,) in direct.execute(_ENDS)]
     # Without the first third, during which the worker connects and prepares its statements.
