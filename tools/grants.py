@@ -59,6 +59,13 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x')",
     ),
+    "pgjobs_insert_job": (
+        "SELECT pgjobs_insert_job(now(), 1, 'x', 'x', 0, '{}', '1', 1, NULL, '0', "
+        "NULL, NULL, NULL, NULL, 'x', 'x', 'x')",
+    ),
+    "pgjobs_insert_plain_job": (
+        "SELECT pgjobs_insert_plain_job(now(), 'x', 'x', 0, '{}', '1', 1, NULL)",
+    ),
     "pgjobs_after_end": (
         "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",
         "SELECT pgjobs_after_end(jsonb_populate_record(NULL::jobs_completed, '"

@@ -34,6 +34,7 @@ _FUNCTIONS: Final = (
     "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags, "
     "pgjobs_find_finished, pgjobs_periods_to_search, pgjobs_read_finished, pgjobs_read_members, "
     "pgjobs_after_end, pgjobs_batch_has_reader, pgjobs_close_batch, pgjobs_gates_of, "
+    "pgjobs_insert_job, pgjobs_insert_plain_job, pgjobs_key, "
     "pgjobs_jobs_with_key, pgjobs_next_of_group, pgjobs_reserved"
 )
 

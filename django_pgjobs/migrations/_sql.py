@@ -16,6 +16,7 @@ from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
 from psycopg import errors
 
+from ..producer.privileges import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
 
 FOLDER: Final = Path(__file__).parent / "sql"
@@ -62,6 +63,7 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     """
     _require_postgresql(connection)
     _require_utf8(connection)
+    forget_insert_functions()
     if "jobs_active" in created_names(text) and find_own_schema(connection) is None:
         _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):

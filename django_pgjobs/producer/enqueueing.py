@@ -9,6 +9,7 @@ from time import monotonic
 from typing import Any, Final
 
 from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_of
@@ -19,8 +20,9 @@ from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
-    cheapest_insert,
+    enqueue_job,
     enqueue_job_and_wake,
+    enqueue_plain_job,
     find_unfinished,
     key_gate,
 )
@@ -32,11 +34,12 @@ from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order
 from .options import EnqueueOptions, aware, current_tenant
+from .privileges import has_insert_functions
 from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
 from .unique import enqueue_unique, make_unique
-from .waking import note_woken, should_wake_for
+from .waking import note_woken, should_wake_for, wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 
@@ -151,15 +154,24 @@ def insert_one(job: NewJob) -> InsertedJob | None:
 
 def _insert_one(job: NewJob) -> InsertedJob | None:
     connection = connections[get_settings().database]
-    if not should_wake_for(connection, job):
-        return cheapest_insert(job)(connection, job)
-    asked_at = monotonic()
-    written = enqueue_job_and_wake(connection, job)
-    if written is None:
-        return None
-    inserted, notified = written
-    note_woken(connection, job.queue, notified=notified, asked_at=asked_at)
+    if not has_insert_functions(connection):
+        return _insert_without_functions(connection, job)
+    asked_at, count = monotonic(), int(should_wake_for(connection, job))
+    if job.is_plain and not count:
+        return enqueue_plain_job(connection, job)
+    inserted, notified = enqueue_job_and_wake(connection, job, count=count)
+    if notified is not None:
+        note_woken(connection, job.queue, notified=notified, asked_at=asked_at)
     return inserted
+
+
+def _insert_without_functions(connection: BaseDatabaseWrapper, job: NewJob) -> InsertedJob | None:
+    """Use separate statements, as in a project's data migration that runs before ours."""
+    with transaction.atomic(using=connection.alias):
+        if inserted := enqueue_job(connection, job):
+            assign_positions(connection, [inserted.id])
+            wake_for(connection, [job])
+        return inserted
 
 
 def enqueue_all(jobs: Iterable[NewJob]) -> list[EnqueuedJob]:
@@ -211,7 +223,8 @@ def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[N
 
 def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
     alias = get_settings().database
-    with transaction.atomic(using=alias):
+    # A new batch has its own block, which any error rolls back.
+    with transaction.atomic(using=alias, savepoint=prepared[0].new_batch_id is None):
         if any(job.key_policy or job.shared_key for job in prepared):
             enqueued = enqueue_unique(connections[alias], prepared)
         else:

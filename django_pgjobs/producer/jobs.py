@@ -231,14 +231,18 @@ def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, st
     alias = get_settings().database
     with transaction.atomic(using=alias):
         batch = Batch(insert_batch(connections[alias], name=name))
-        members = enqueue_or_find([replace(row, batch_id=batch.id) for row in rows])
+        rows = [replace(row, batch_id=batch.id, new_batch_id=batch.id) for row in rows]
+        members = enqueue_or_find(rows)
         # An existing job that holds a member's key is in another batch or in none.
         others = {member.id for member in members if not member.created}
         if outsiders := others - {member.id for member in members if member.created}:
             keep_outsiders(connections[alias], batch.id, outsiders)
         for row, wants in callbacks:
             parent = Dependency(batch.id, True, wants)
-            enqueue_one(as_callback(row, parent, (member.id for member in members)))
+            callback = as_callback(row, parent, (member.id for member in members))
+            if members and not outsiders:
+                callback.new_batch_id = batch.id
+            enqueue_one(callback)
     return batch
 
 

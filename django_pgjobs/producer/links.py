@@ -17,6 +17,7 @@ from ..store.gates.dependencies import (
     add_dependencies,
     find_outsiders,
     hold_batch,
+    id_of,
     join_batch,
     read_outsiders,
 )
@@ -38,13 +39,17 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     Raises:
         EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
     """
-    parent_ids = {one.parent_id for _, job in jobs for one in job.dependencies}
-    if parent_ids:
-        outsiders = {one.batch_id: one.job_ids for one in read_outsiders(connection, parent_ids)}
+    new = {job.new_batch_id for _, job in jobs if job.new_batch_id}
+    if parent_ids := {one.parent_id for _, job in jobs for one in job.dependencies}:
+        batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
+        outsiders = {one.batch_id: one.job_ids for one in batches}
         wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
-        _add_parents(connection, wanted)
+        gates = _add_parents(connection, wanted)
+        # A new batch can't end before its callbacks are visible, so its last member unblocks them.
+        unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
     for batch_id, ids in _by_batch(jobs).items():
-        hold_batch(connection, batch_id)
+        if batch_id not in new:
+            hold_batch(connection, batch_id)
         problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
         if problems:
             hint = _shard_hint() if problems[0] == "unknown" else ""
@@ -98,7 +103,8 @@ def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[D
 
 def _add_parents(
     connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
-) -> None:
+) -> list[str]:
+    """Block jobs until their parents have finished, and return the gates where they wait."""
     added = add_dependencies(connection, wanted)
     for one in added:
         if one.missing_id is not None:
@@ -108,7 +114,7 @@ def _add_parents(
                 "Enqueue both in one transaction, or this one after the other has committed."
                 + _shard_hint()
             )
-    unblock_after_commit(one.gate for one in added if one.gate is not None)
+    return [one.gate for one in added if one.gate is not None]
 
 
 def _shard_hint() -> str:

@@ -33,7 +33,7 @@ def encode_meta(
     if (parent := running_job()) is not None and (workflows := _workflows_of(parent)):
         own = {**own, "workflows": workflows}
     if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
-        # The common case, which allows the cheaper INSERT.
+        # The common case.
         return None
     meta = dict(own)
     if options.tags:

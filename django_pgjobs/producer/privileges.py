@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -9,11 +10,14 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.gates.admission import may_unblock
-from ..store.roles import may_read_results
+from ..store.roles import may_call_insert, may_read_results
 
 #: The answers for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 _readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+
+#: By alias and database name, because many sites open a connection for each request.
+_with_functions: set[tuple[str, str]] = set()
 
 
 def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
@@ -30,8 +34,27 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _readers:
-        wrapper.validate_no_broken_transaction()
-        # Not through Django, or a test's count of queries would depend on the tests before it.
-        with wrapper.wrap_database_errors:
-            _readers[connection] = may_read_results(connection)
+        _readers[connection] = _ask(wrapper, may_read_results)
     return _readers[connection]
+
+
+def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether the functions for single enqueues have been migrated and granted."""
+    database = (wrapper.alias, wrapper.settings_dict["NAME"])
+    if database not in _with_functions and _ask(wrapper, may_call_insert):
+        _with_functions.add(database)
+    return database in _with_functions
+
+
+def forget_insert_functions() -> None:
+    """Look for the functions again, because the schema is changing."""
+    _with_functions.clear()
+
+
+def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], bool]) -> bool:
+    wrapper.close_if_health_check_failed()
+    wrapper.ensure_connection()
+    wrapper.validate_no_broken_transaction()
+    # Not through Django, or a test's count of queries would depend on the tests before it.
+    with wrapper.wrap_database_errors:
+        return check(wrapper.connection)

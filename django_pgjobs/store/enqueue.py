@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime, timedelta
-from functools import cache
 from hashlib import sha256
 from operator import attrgetter
 from typing import Any, Final
 
 from ..gate_names import DEBOUNCE, KEY
-from ..sql import statement
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .execute import Executor, JobId, cursor_of, fetch_rows, fetch_value, run
+from .execute import Executor, JobId, fetch_rows, fetch_value, run
 from .gates.dependencies import Dependency
 
 # Private columns come last, because an error quotes the first hundred characters of a line.
@@ -81,6 +79,8 @@ class NewJob:
     shared_key: str | None = None
     #: From ``reserve_ids``; None for the next one.
     id: JobId | None = None
+    #: A batch that the same call creates: its own, or a parent that has members, all of them new.
+    new_batch_id: int | None = None
 
     @property
     def is_debounced(self) -> bool:
@@ -90,11 +90,11 @@ class NewJob:
     @property
     def is_linked(self) -> bool:
         """True if other statements have to follow that of the job itself."""
-        return bool(self.group_key or self.batch_id or self.dependencies)
+        return bool(self.batch_id or self.dependencies)
 
     @property
     def is_plain(self) -> bool:
-        """True if ``enqueue_plain_job`` or its variant with meta can insert it."""
+        """True if ``enqueue_plain_job`` can insert it."""
         return (
             self.priority == 0
             and self.scheduled_at is None
@@ -165,50 +165,18 @@ def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
-    """Write a job that ``is_plain`` and has no meta. See sql/enqueue/enqueue_plain_job.sql."""
+    """Write a job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
     (row,) = run(connection, "enqueue/enqueue_plain_job", params_of(job))
     return InsertedJob(*row)
 
 
-def enqueue_plain_job_with_meta(connection: Executor, job: NewJob) -> InsertedJob:
-    """Write a job that ``is_plain``. See sql/enqueue/enqueue_plain_job_with_meta.sql."""
-    (row,) = run(connection, "enqueue/enqueue_plain_job_with_meta", params_of(job))
-    return InsertedJob(*row)
-
-
-def cheapest_insert(job: NewJob) -> Callable[[Executor, NewJob], InsertedJob | None]:
-    """Return the function with the cheapest statement that can write this job."""
-    if not job.is_plain:
-        return enqueue_job
-    return enqueue_plain_job if job.meta is None else enqueue_plain_job_with_meta
-
-
-def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob, int] | None:
-    """Write one job and notify an idle worker, in one statement and so in one round trip.
-
-    Returns:
-        The job and how many workers were notified; None if its key is taken.
-    """
-    insert = "enqueue/enqueue_plain_job" if job.is_plain else "enqueue/enqueue_job"
-    if job.is_plain and job.meta is not None:
-        insert = "enqueue/enqueue_plain_job_with_meta"
-    sql = _returning_also(insert, "enqueue/wake_workers")
-    with cursor_of(connection) as cursor:
-        cursor.execute(sql, {**params_of(job), "count": 1})
-        rows = cursor.fetchall()
-    if not rows:
-        return None
-    ((job_id, created_at, notified),) = rows
-    return InsertedJob(job_id, created_at), notified
-
-
-@cache
-def _returning_also(insert: str, query: str) -> str:
-    """Return an INSERT that returns what a query does as its last column.
-
-    PostgreSQL runs the query when a row was written, and not where its key is taken.
-    """
-    return f"{statement(insert)},\n({statement(query)})"
+def enqueue_job_and_wake(
+    connection: Executor, job: NewJob, *, count: int = 1
+) -> tuple[InsertedJob | None, int | None]:
+    """Return the new job and the number notified. See sql/enqueue/enqueue_job_and_wake.sql."""
+    params = params_of(job) | {"count": count}
+    ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
+    return None if job_id is None else InsertedJob(job_id, created_at), notified
 
 
 def params_of(job: NewJob) -> dict[str, Any]:

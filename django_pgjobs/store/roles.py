@@ -10,6 +10,11 @@ def may_cancel(connection: Executor) -> bool:
     return any(fetch_values(connection, "roles/may_cancel", {}))
 
 
+def may_call_insert(connection: Executor) -> bool:
+    """Return whether the insert functions are usable. See sql/roles/may_call_insert.sql."""
+    return any(fetch_values(connection, "roles/may_call_insert", {}))
+
+
 def may_read_results(connection: Executor) -> bool:
     """Return whether this role may read results. See sql/roles/may_read_results.sql."""
     return any(fetch_values(connection, "roles/may_read_results", {}))

@@ -14,7 +14,9 @@ from tests.chaos.proxy import Link
 
 _NAME = re.compile(r"/\* pgjobs (\w+) \*/")
 _COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
-_WRITE = re.compile(r"\b(INSERT|UPDATE|DELETE|CREATE|ALTER|DROP|setval|nextval)\b")
+_WRITE = re.compile(
+    r"\b(INSERT|UPDATE|DELETE|CREATE|ALTER|DROP|setval|nextval|pgjobs_insert_\w+)\b"
+)
 _WORD = re.compile(r"\b[A-Za-z][A-Za-z_]*\b")
 _TABLE = re.compile(r'(?:FROM|INTO|UPDATE) "(\w+)"')
 

@@ -166,7 +166,7 @@ class Undo(Exception):
 
 def looks(queries: CaptureQueriesContext) -> int:
     """Return how many of the queries looked for idle workers."""
-    return sum("wake_workers" in query["sql"] for query in queries.captured_queries)
+    return sum("wake" in query["sql"] for query in queries.captured_queries)
 
 
 def test_a_transaction_checks_each_queue_once(listen):

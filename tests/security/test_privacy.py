@@ -58,7 +58,7 @@ def test_arguments_never_appear_outside_the_tables(tmp_path):
 
         log, seen = server.log_path.read_text(), (tmp_path / "seen").read_text()
         assert processes.value(ENDING) == "completed after failed, failed"
-        for name in ("enqueue_plain_job", "enqueue_jobs", "copy_jobs", "replace_jobs"):
+        for name in ("enqueue_job_and_wake", "enqueue_jobs", "copy_jobs", "replace_jobs"):
             assert f"/* pgjobs {name} */" in log
         assert "No jobs today." in said
         assert "No jobs today." in log

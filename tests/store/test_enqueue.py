@@ -15,13 +15,11 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.store.enqueue import (
     STRICT,
     NewJob,
-    cheapest_insert,
     copy_jobs,
     enqueue_job,
     enqueue_job_and_wake,
     enqueue_jobs,
     enqueue_plain_job,
-    enqueue_plain_job_with_meta,
     find_unfinished,
     reserve_ids,
 )
@@ -56,6 +54,11 @@ def by_single(connection, job):
     return written and written.id
 
 
+def by_function(connection, job):
+    written, _ = enqueue_job_and_wake(connection, job)
+    return written and written.id
+
+
 def by_many(connection, job):
     written = enqueue_jobs(connection, [job])
     return written[0].id if written else None
@@ -66,8 +69,8 @@ def by_copy(connection, job):
         return copy_jobs(connection, [job])[0]
 
 
-EVERY_WAY = pytest.mark.parametrize("write", [by_single, by_many, by_copy])
-WITH_KEYS = pytest.mark.parametrize("write", [by_single, by_many])
+EVERY_WAY = pytest.mark.parametrize("write", [by_single, by_function, by_many, by_copy])
+WITH_KEYS = pytest.mark.parametrize("write", [by_single, by_function, by_many])
 
 
 @EVERY_WAY
@@ -160,16 +163,13 @@ class TestEveryWay:
 class TestPlainJobs:
     """The short INSERT of most jobs."""
 
-    @pytest.mark.parametrize(
-        ("meta", "insert"), [(None, enqueue_plain_job), ('{"a": 1}', enqueue_plain_job_with_meta)]
-    )
-    def test_it_writes_the_same_row(self, meta, insert):
+    @pytest.mark.parametrize("meta", [None, '{"a": 1}'])
+    def test_it_writes_the_same_row(self, meta):
         job = new_job(queue="mail", tenant_id=7, payload='{"order": 7}', payload_version=2)
         job.meta = meta
-        assert cheapest_insert(job) is insert
         own = ("id", "created_at", "scheduled_at", "claim_order")
 
-        for write in (enqueue_job, insert):
+        for write in (enqueue_job, enqueue_plain_job):
             write(connection, job)
 
         general, plain = ActiveJob.objects.order_by("id").values()

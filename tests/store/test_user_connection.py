@@ -6,7 +6,7 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.enqueue import enqueue_plain_job
+from django_pgjobs.producer.enqueueing import enqueue_one
 from tests.store.test_enqueue import new_job
 
 #: More than psycopg's default threshold for preparing a statement.
@@ -21,18 +21,18 @@ def fresh(tables):
     connections["default"].close()
 
 
-def enqueue(wrapper, *, times=OFTEN):
+def enqueue(*, times=OFTEN):
     for _ in range(times):
-        enqueue_plain_job(wrapper, new_job())
+        enqueue_one(new_job())
 
 
 def test_the_projects_prepared_statements_survive_enqueues_and_a_rollback(fresh):
     with fresh.cursor() as cursor:
         cursor.execute("PREPARE mine AS SELECT 1")
         with transaction.atomic():
-            enqueue(fresh)
+            enqueue()
             transaction.set_rollback(True)
-        enqueue(fresh)
+        enqueue()
 
         cursor.execute("SELECT name FROM pg_prepared_statements")
         assert cursor.fetchall() == [("mine",)]
@@ -40,7 +40,7 @@ def test_the_projects_prepared_statements_survive_enqueues_and_a_rollback(fresh)
 
 def test_each_enqueue_is_one_query(fresh, django_assert_num_queries):
     with django_assert_num_queries(OFTEN):
-        enqueue(fresh)
+        enqueue()
 
 
 def test_execute_wrappers_see_every_enqueue(fresh):
@@ -51,7 +51,7 @@ def test_execute_wrappers_see_every_enqueue(fresh):
         return execute(sql, *rest)
 
     with fresh.execute_wrapper(note):
-        enqueue(fresh)
+        enqueue()
 
     assert len(seen) == OFTEN
 
@@ -59,13 +59,13 @@ def test_execute_wrappers_see_every_enqueue(fresh):
 def test_the_health_check_replaces_a_broken_connection(fresh, connection, monkeypatch):
     monkeypatch.setitem(fresh.settings_dict, "CONN_HEALTH_CHECKS", value=True)
     monkeypatch.setitem(fresh.settings_dict, "CONN_MAX_AGE", None)
-    enqueue(fresh, times=1)
+    enqueue(times=1)
     connection.execute(
         "SELECT pg_terminate_backend(%s, 60000)", [fresh.connection.info.backend_pid]
     )
     # As between two requests.
     fresh.close_if_unusable_or_obsolete()
 
-    enqueue(fresh, times=1)
+    enqueue(times=1)
 
     assert ActiveJob.objects.count() == 2

@@ -125,7 +125,7 @@ def test_many_jobs_share_a_span(spans):
 
 
 def test_without_a_provider_a_job_stays_plain(settings):
-    settings.PGJOBS = {"TRACING": "parent"}
+    settings.PGJOBS = {"TRACING": "parent", "LISTEN": False}
     assert isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider)
 
     with CaptureQueriesContext(connection) as queries:

@@ -22,76 +22,59 @@
 -- unfinished job, or an earlier one of the same call, holds its key.
 -- Locks   only the new rows.
 
--- Ids ascend with the position: of jobs with one due time, the first is claimed first.
+-- Ids ascend with the position: of jobs with one due time, the first is claimed first. PostgreSQL calls
+-- a volatile function of the select list after it has sorted.
 WITH given AS MATERIALIZED (
-    SELECT coalesce(ordered.id, nextval('jobs_id')) AS id,
-        ordered.job_name,
-        ordered.queue_name,
-        ordered.tenant_id,
-        ordered.priority,
-        ordered.payload,
-        ordered.payload_version,
-        ordered.max_attempts,
-        @start_time(ordered.scheduled_at, ordered.delay) AS scheduled_at,
-        ordered.expires_at,
-        ordered.expires_in,
-        ordered.idempotency_key,
-        ordered.group_key,
-        ordered.meta,
-        ordered.position
-    FROM (
-        SELECT jobs.id,
-            jobs.job_name,
-            jobs.queue_name,
-            jobs.tenant_id,
-            jobs.priority,
-            jobs.payload,
-            jobs.payload_version,
-            jobs.max_attempts,
-            jobs.scheduled_at,
-            jobs.delay,
-            jobs.expires_at,
-            jobs.expires_in,
-            jobs.idempotency_key,
-            jobs.group_key,
-            jobs.meta,
-            jobs.position
-        FROM unnest(
-            %(ids)s::bigint[],
-            %(job_names)s::text[],
-            %(queues)s::text[],
-            %(tenant_ids)s::bigint[],
-            %(priorities)s::smallint[],
-            %(payloads)s::jsonb[],
-            %(payload_versions)s::smallint[],
-            %(max_attempts)s::integer[],
-            %(scheduled_at)s::timestamptz[],
-            %(delays)s::interval[],
-            %(expires_at)s::timestamptz[],
-            %(expires_in)s::interval[],
-            %(idempotency_keys)s::text[],
-            %(group_keys)s::text[],
-            %(metas)s::jsonb[]
-        ) WITH ORDINALITY AS jobs (
-            id,
-            job_name,
-            queue_name,
-            tenant_id,
-            priority,
-            payload,
-            payload_version,
-            max_attempts,
-            scheduled_at,
-            delay,
-            expires_at,
-            expires_in,
-            idempotency_key,
-            group_key,
-            meta,
-            position
-        )
-        ORDER BY jobs.position
-    ) AS ordered
+    SELECT coalesce(jobs.id, nextval('jobs_id')) AS id,
+        jobs.job_name,
+        jobs.queue_name,
+        jobs.tenant_id,
+        jobs.priority,
+        jobs.payload,
+        jobs.payload_version,
+        jobs.max_attempts,
+        @start_time(jobs.scheduled_at, jobs.delay) AS scheduled_at,
+        jobs.expires_at,
+        jobs.expires_in,
+        jobs.idempotency_key,
+        jobs.group_key,
+        jobs.meta,
+        jobs.position
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(job_names)s::text[],
+        %(queues)s::text[],
+        %(tenant_ids)s::bigint[],
+        %(priorities)s::smallint[],
+        %(payloads)s::jsonb[],
+        %(payload_versions)s::smallint[],
+        %(max_attempts)s::integer[],
+        %(scheduled_at)s::timestamptz[],
+        %(delays)s::interval[],
+        %(expires_at)s::timestamptz[],
+        %(expires_in)s::interval[],
+        %(idempotency_keys)s::text[],
+        %(group_keys)s::text[],
+        %(metas)s::jsonb[]
+    ) WITH ORDINALITY AS jobs (
+        id,
+        job_name,
+        queue_name,
+        tenant_id,
+        priority,
+        payload,
+        payload_version,
+        max_attempts,
+        scheduled_at,
+        delay,
+        expires_at,
+        expires_in,
+        idempotency_key,
+        group_key,
+        meta,
+        position
+    )
+    ORDER BY jobs.position
 ),
 written AS (
     INSERT INTO jobs_active (id, @new_job_columns())

@@ -1,13 +1,5 @@
 -- Lists of columns that belong together.
 
--- plain_job_columns(): what an enqueue without options writes. Omits priority_worth, which has no effect at priority 0.
-epoch, tenant_id, created_at, scheduled_at,
-status, max_attempts, payload_version, job_name, queue_name, payload
-
--- plain_job_values(): the values for plain_job_columns.
-(SELECT jobs_epoch.last_value FROM jobs_epoch), %(tenant_id)s::bigint, statement_timestamp(), statement_timestamp(),
-'pending', %(max_attempts)s::integer, %(payload_version)s::smallint, %(job_name)s::text, %(queue)s::text, %(payload)s::jsonb
-
 -- breaker_options(breaker): the options that a circuit breaker is declared with.
 @breaker.failure_ratio, @breaker.minimum, @breaker.period, @breaker.cooldown, @breaker.probes
 

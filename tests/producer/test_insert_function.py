@@ -1,0 +1,135 @@
+"""Single enqueues go through pgjobs_insert_job, and also work without it."""
+
+from __future__ import annotations
+
+import re
+
+import psycopg
+import pytest
+from django.db import ProgrammingError, connection, transaction
+
+from django_pgjobs import enqueue_many
+from django_pgjobs.migrations._sql import read_sql, run_script
+from django_pgjobs.producer.privileges import forget_insert_functions, has_insert_functions
+from django_pgjobs.producer.waking import awake
+from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
+from django_pgjobs.store.roles import may_call_insert
+from tests.app.jobs import noop
+from tests.security.test_roles import create_role
+from tests.sql.statements import BY_NAME, PLACEHOLDER
+
+pytestmark = pytest.mark.django_db
+
+MIGRATION = "0015_enqueue_functions"
+
+
+def query(sql):
+    with connection.cursor() as cursor:
+        cursor.execute(sql)
+        return cursor.fetchall() if cursor.description else None
+
+
+@pytest.mark.parametrize(
+    "name", ["enqueue/enqueue_job", "gates/assign_positions", "enqueue/wake_workers"]
+)
+def test_the_function_has_the_current_text_of_its_statements(name):
+    """If this fails, add a migration that replaces the function, with the expected text."""
+    ((source,),) = query("SELECT prosrc FROM pg_proc WHERE oid = 'pgjobs_insert_job'::regproc")
+    text = PLACEHOLDER.sub(r"_\1", BY_NAME[name].body)
+    expected = text.replace("statement_timestamp()", "_now").replace("_ids", "ARRAY[_id]")
+
+    assert " ".join(expected.split()) in " ".join(source.split())
+
+
+def test_only_the_call_is_planned_again():
+    def enqueue(key):
+        awake.forget()
+        noop.using(group="g", idempotency_key=key).enqueue()
+
+    def note(notice):
+        plans.extend(re.findall(r"\{PLANNEDSTMT", notice.message_detail or ""))
+
+    plans = []
+    # Keeps autovacuum from invalidating the plans.
+    query("LOCK jobs_active, job_places, job_workers, queue_config")
+    enqueue("first")
+    query("SET LOCAL client_min_messages = log; SET LOCAL debug_print_plan = on")
+    connection.connection.add_notice_handler(note)
+    enqueue("second")
+    connection.connection.remove_notice_handler(note)
+
+    assert len(plans) == 1
+
+
+def test_plans_from_small_tables_do_not_scan_large_ones(tables):
+    scans = (
+        "SELECT seq_scan FROM pg_stat_xact_user_tables "
+        "WHERE relname IN ('jobs_active', 'job_places') ORDER BY relname"
+    )
+    query("VACUUM ANALYZE jobs_active, job_places")
+    with transaction.atomic():
+        noop.using(group="g", idempotency_key="first").enqueue()
+        enqueue_many([noop.using(group="g").prepare()] * 200)
+        before = query(scans)
+
+        noop.using(group="g", idempotency_key="second").enqueue()
+
+        assert query(scans) == before
+
+
+def test_the_callers_settings_are_unchanged():
+    noop.enqueue()
+
+    assert query("SHOW enable_seqscan") + query("SHOW plan_cache_mode") == [("on",), ("auto",)]
+
+
+def check_grouped_enqueue():
+    request = noop.using(group="g", idempotency_key="k", tenant=7)
+    first, second = request.enqueue(), request.enqueue()
+
+    assert (first.created, second.created, second.id) == (True, False, first.id)
+    assert query("SELECT gate, job_id FROM job_places") == [("group 7/g", first.id)]
+
+
+def test_a_data_migration_can_enqueue_before_the_function_exists():
+    noop.enqueue()
+    run_script(connection, read_sql(f"{MIGRATION}.down"))
+
+    check_grouped_enqueue()
+
+
+def test_a_projects_own_job_key_is_left_alone():
+    run_script(connection, read_sql(f"{MIGRATION}.down"))
+    query("CREATE FUNCTION job_key(jsonb, VARIADIC text[]) RETURNS text RETURN 'own'")
+
+    run_script(connection, read_sql(f"{MIGRATION}.up"))
+
+    assert query("SELECT job_key('{}', 'a'), pgjobs_key('{}', 'a')") == [("own", "a=null")]
+
+
+@pytest.mark.parametrize("is_granted", [True, False])
+def test_a_producer_can_enqueue_for_its_own_tenant_only(is_granted):
+    with connection.cursor() as cursor:
+        role = create_role(cursor, "producer")
+    query("REVOKE ALL ON FUNCTION pgjobs_insert_job FROM PUBLIC")
+    if not is_granted:
+        query(f"REVOKE ALL ON FUNCTION pgjobs_insert_job FROM {role}")
+    query(f"SET LOCAL ROLE {role}; SET LOCAL app.tenant_id = 7")
+    forget_insert_functions()
+
+    check_grouped_enqueue()
+    assert has_insert_functions(connection) is is_granted
+    with pytest.raises(ProgrammingError, match="row-level security"), transaction.atomic():
+        noop.using(tenant=8).enqueue()
+    query("RESET ROLE")
+
+
+def test_the_functions_work_behind_a_pooler(pooled_url):
+    job = noop.prepare().row
+    for _ in range(2):
+        with psycopg.connect(pooled_url, autocommit=True) as client:
+            assert may_call_insert(client)
+            enqueue_plain_job(client, job)
+            enqueue_job_and_wake(client, job)
+
+    assert query("SELECT count(*) FROM jobs_active") == [(4,)]
