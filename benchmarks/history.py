@@ -39,7 +39,8 @@ def run(context: Context) -> None:
             for name, lookup in _lookups(_first_id(days // 2)).items():
                 times, locks = zip(*(_measure(lookup) for _ in range(7)), strict=True)
                 row = {"lookup": name, "days": days, "ms": median(times), "locks": locks[-1]}
-                context.report.add("history", row)
+                # It has a connection of its own, whose locks are gone when it returns.
+                context.report.add("history", row | ({"locks": None} if name == "health()" else {}))
     context.report.print_table(
         "history",
         "history: lookups by id, and the locks that their transaction then holds",

@@ -10,7 +10,7 @@ from django.db import connection as site
 from django.db import transaction
 from psycopg import errors
 
-from django_pgjobs import get_job, job, operations
+from django_pgjobs import get_job, job, monitoring, operations
 from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.maintenance.partitions import IdRangeKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
@@ -105,6 +105,17 @@ def test_unfinished_and_unknown_jobs_leave_no_old_partition_locked(old):
         for unknown in (retrying + 100, 2**63 - 1, 2**70):
             with pytest.raises(JobNotFound):
                 get_job(unknown)
+
+
+def test_the_health_check_needs_no_old_partition(connection):
+    add_day(connection, 60)
+    factories.dead_job()
+    factories.pending_job(claims=100, started_at=ago(1))
+    with connection.transaction():
+        for table in PARTITIONED:
+            connection.execute(f"LOCK {table}_{ago(60):%Y%m%d}")
+
+        assert [queue["queue"] for queue in monitoring.health()["queues"]] == ["default"]
 
 
 def test_jobs_that_the_hints_miss_are_found(old, connection):

@@ -35,3 +35,14 @@ ORDER BY job_attempts.finished_at DESC
     ORDER BY jobs_completed.id
     LIMIT %(limit)s::integer
 )
+
+-- oldest_and_next_jobs(): `walked` of the oldest unfinished jobs, and as many of those that are due next.
+(SELECT id, job_name, queue_name, started_at, claims FROM jobs_active ORDER BY id LIMIT %(walked)s::integer)
+UNION
+(
+    SELECT id, job_name, queue_name, started_at, claims
+    FROM jobs_active
+    WHERE status IN ('scheduled', 'failed', 'retryable')
+    ORDER BY scheduled_at
+    LIMIT %(walked)s::integer
+)

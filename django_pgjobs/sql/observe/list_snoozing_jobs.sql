@@ -3,23 +3,14 @@
 -- snoozes  int          at least this many, among twice as many of the latest attempts
 -- walked   int          examine this many of the oldest jobs, and of those that are due next
 -- since    timestamptz  compare with the jobs that completed after this time
+-- started  timestamptz  from find_earliest_start
 -- target   interval     the target of a queue that sets none
 --
 -- The status doesn't matter, because a job with a short snooze is often pending or running.
 --
 -- Returns one row per job name and queue; see SnoozingJobs for the columns.
 -- Index   jobs_active_pkey, jobs_active_waiting
-WITH examined AS MATERIALIZED (
-    (SELECT id, job_name, queue_name, started_at, claims FROM jobs_active ORDER BY id LIMIT %(walked)s::integer)
-    UNION
-    (
-        SELECT id, job_name, queue_name, started_at, claims
-        FROM jobs_active
-        WHERE status IN ('scheduled', 'failed', 'retryable')
-        ORDER BY scheduled_at
-        LIMIT %(walked)s::integer
-    )
-)
+WITH examined AS MATERIALIZED (@oldest_and_next_jobs())
 SELECT job.job_name,
     array_agg(job.id ORDER BY progress.at) AS ids,
     (SELECT count(*) FROM examined) >= %(walked)s::integer AS has_more,
@@ -48,7 +39,7 @@ CROSS JOIN LATERAL (
     FROM (
         SELECT earlier.outcome, earlier.fence_token, earlier.finished_at
         FROM job_attempts AS earlier
-        WHERE earlier.job_id = job.id AND earlier.finished_at > progress.at
+        WHERE earlier.job_id = job.id AND earlier.finished_at > progress.at AND earlier.finished_at > %(started)s::timestamptz
         ORDER BY earlier.claim DESC
         LIMIT 2 * %(snoozes)s::integer
     ) AS attempt

@@ -13,6 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import QueryCanceled
 from psycopg.pq import TransactionStatus
 
+from ..connections.bounded import BoundedConnection
 from ..connections.stateless import SET_SNAPSHOT, StatelessConnection
 from ..execute import Executor, open_transaction, run
 from ..maintenance.upkeep import read_clock
@@ -35,6 +36,9 @@ def read_only(connection: Executor) -> Iterator[None]:
         with open_transaction(connection):
             with connection.cursor() as cursor:
                 cursor.execute(SET_SNAPSHOT)
+                if isinstance(connection, BoundedConnection):
+                    # Its generic plans would lock every partition, whatever a query's time bounds.
+                    cursor.execute("SET LOCAL plan_cache_mode = force_custom_plan")
             yield
 
 

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from ..execute import Executor, JobId, fetch_rows
+from ..execute import Executor, JobId, fetch_rows, fetch_value
 from .queues import TARGET
 
 
@@ -103,11 +103,21 @@ def list_failed_parents(
     return fetch_rows(connection, "observe/list_failed_parents", params, FailedParent)
 
 
+def find_earliest_start(connection: Executor, *, snoozes: int, walked: int) -> datetime | None:
+    """Return since when jobs may have been snoozing. See sql/observe/find_earliest_start.sql."""
+    params = {"snoozes": snoozes, "walked": walked}
+    started: datetime | None = fetch_value(connection, "observe/find_earliest_start", params)
+    return started
+
+
 def list_snoozing_jobs(
     connection: Executor, *, snoozes: int, walked: int, since: datetime
 ) -> list[SnoozingJobs]:
     """Return the jobs that keep snoozing. See sql/observe/list_snoozing_jobs.sql."""
     params = {"snoozes": snoozes, "walked": walked, "since": since, "target": TARGET}
+    params["started"] = find_earliest_start(connection, snoozes=snoozes, walked=walked)
+    if params["started"] is None:
+        return []
     return fetch_rows(connection, "observe/list_snoozing_jobs", params, SnoozingJobs)
 
 
