@@ -112,7 +112,7 @@ def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
             pass
     del argument
 
-    assert sum(reference() is not None for reference in kept) <= 1_001
+    assert sum(reference() is not None for reference in kept) <= 101
 
 
 def test_a_deadline_survives_the_rebuild_of_the_heap(watch):

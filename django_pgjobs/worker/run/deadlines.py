@@ -31,8 +31,8 @@ from ...exceptions import JobTimeout
 from ..watchdog import StallDetector, VitalThread, run_aside
 from .interrupts import Interrupt
 
-#: Rebuild the heap only when it has more stale entries than this.
-_MIN_STALE_ENTRIES: Final = 1_000
+#: Rebuild the heap only when it has more stale entries than this. Each keeps its job in memory.
+_MIN_STALE_ENTRIES: Final = 100
 #: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
 
