@@ -40,7 +40,8 @@ def run(context: Context) -> None:
                 times, locks = zip(*(_measure(lookup) for _ in range(7)), strict=True)
                 row = {"lookup": name, "days": days, "ms": median(times), "locks": locks[-1]}
                 # It has a connection of its own, whose locks are gone when it returns.
-                context.report.add("history", row | ({"locks": None} if name == "health()" else {}))
+                unknown = {"locks": None} if name == "health()" else {}
+                context.report.add("history", row | unknown)
     context.report.print_table(
         "history",
         "history: lookups by id, and the locks that their transaction then holds",

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import datetime
-from typing import Any
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 
 from ..sql import statement
 from .execute import Executor, JobId, fetch_value, run
-from .maintenance.partitions import CLOCK_SKEW, Partition
+
+if TYPE_CHECKING:
+    from .maintenance.partitions import Partition
+
+#: Planning for months of partitions takes ten times as long as running a query, so history queries
+#: specify a time range. This margin allows for clocks that were set back.
+CLOCK_SKEW: Final = timedelta(days=1)
 
 
 def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, datetime | None]:

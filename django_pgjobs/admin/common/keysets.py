@@ -22,7 +22,7 @@ from django.db import models
 from django.db.models import ExpressionWrapper, F, FloatField, Func, Min, TextField, Value, Window
 from django.db.models.lookups import GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual
 
-from ...store.maintenance.partitions import CLOCK_SKEW
+from ...store.history import CLOCK_SKEW
 from .base import is_storable
 
 #: The values of a keyset's columns in one row.

@@ -22,7 +22,7 @@ from ...celery.messages import TASK_ID
 from ...definitions.arguments.payloads import stored_forms
 from ...models import CompletedJob, JobAttempt
 from ...parsing import ParseError, parse_date, parse_datetime, parse_time
-from ...store.maintenance.partitions import CLOCK_SKEW
+from ...store.history import CLOCK_SKEW
 from ..common.base import is_storable
 from ..common.columns import local_time
 

@@ -26,8 +26,8 @@ from ...observability.status.health import (
 )
 from ...observability.status.problems import Kind, Problem
 from ...observability.status.site_problems import problems_of_locks
+from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
-from ...store.maintenance.partitions import CLOCK_SKEW
 from ..common.base import may_see_payloads
 from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard

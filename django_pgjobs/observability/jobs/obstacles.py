@@ -17,7 +17,7 @@ from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ...store.execute import Executor
-from ...store.maintenance.partitions import CLOCK_SKEW
+from ...store.history import CLOCK_SKEW
 from ...store.maintenance.upkeep import read_clock
 from ...store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
 from ...store.monitoring.transactions import read_only

@@ -9,7 +9,7 @@ from typing import Final
 
 from ...conf.values import PgJobsSettings
 from ..execute import Executor, JobId, fetch_rows, run
-from ..maintenance.partitions import CLOCK_SKEW
+from ..history import CLOCK_SKEW
 from .queues import TARGET
 from .transactions import read_now
 
