@@ -21,3 +21,11 @@ progress = NULL
 
 -- given_claims(): the claims that a worker has passed in `ids` and `fence_tokens`, for a FROM clause.
 unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[]) AS given (id, fence_token)
+
+-- own_cursor(): take over the cursor of the row in `job`, which fences its steps. No row if a later attempt has it.
+INSERT INTO job_cursors AS kept (job_id, fence_token)
+SELECT job.id, job.fence_token FROM job
+ON CONFLICT (job_id) DO UPDATE
+SET fence_token = excluded.fence_token
+WHERE kept.fence_token <= excluded.fence_token
+RETURNING kept.job_id

@@ -24,14 +24,7 @@ WITH job AS MATERIALIZED (
     WHERE jobs_active.id = %(job_id)s::bigint
         AND jobs_active.fence_token = %(fence_token)s::bigint
 ),
-owned AS (
-    INSERT INTO job_cursors AS kept (job_id, fence_token)
-    SELECT job.id, job.fence_token FROM job
-    ON CONFLICT (job_id) DO UPDATE
-    SET fence_token = excluded.fence_token
-    WHERE kept.fence_token <= excluded.fence_token
-    RETURNING kept.job_id
-),
+owned AS (@own_cursor()),
 saved AS (
     INSERT INTO pgjobs_steps AS step (
         job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics

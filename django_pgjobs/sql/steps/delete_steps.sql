@@ -9,11 +9,9 @@ WITH messages AS (
     DELETE FROM pgjobs_messages
     USING jobs_completed
     WHERE jobs_completed.id = pgjobs_messages.job_id
-        AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-        AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+        AND @is_in_partition(jobs_completed)
 )
 DELETE FROM pgjobs_steps
 USING jobs_completed
 WHERE jobs_completed.id = pgjobs_steps.job_id
-    AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-    AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+    AND @is_in_partition(jobs_completed)
