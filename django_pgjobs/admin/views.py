@@ -12,7 +12,7 @@ from ..store.monitoring import queues as queue_statistics
 from . import errors, tenant_pages, worker_pages
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, timeouts
-from .confirmations import bulk, bulk_moves
+from .confirmations import bulk
 from .gates import batch_pages, breaker_pages, limit_pages
 from .job_names import actions as name_actions
 from .job_names import pages as name_pages
@@ -33,7 +33,6 @@ __all__ = [
     "breaker_pages",
     "breakers",
     "bulk",
-    "bulk_moves",
     "changelists",
     "database_state",
     "disruptions",

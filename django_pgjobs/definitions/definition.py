@@ -23,7 +23,6 @@ from .arguments.signatures import (
     flatten,
     keywords_of,
 )
-from .chunk_options import signature_of_jobs
 from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
 from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of
 from .gates.limits import Limit, limits_of
@@ -39,6 +38,7 @@ from .validation import (
     override_problems,
     priority_problems,
     queue_problems,
+    signature_of_jobs,
 )
 
 __all__ = [

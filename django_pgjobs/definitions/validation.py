@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
+from collections.abc import Callable
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
+from ..exceptions import InvalidHandler
 from ..parsing import short_repr
 from .arguments.signatures import (
     context_parameter_of,
 )
-from .chunk_options import chunk_problems
 from .gates.breakers import guard_problems
 from .gates.limits import limit_problems
 from .gates.uniqueness import unique_problems
-from .pools import ASYNC, POOLS
+from .pools import ASYNC, POOLS, PROCESSES
 from .retries import retry_problems
 
 if TYPE_CHECKING:
@@ -28,6 +29,10 @@ MAX_NAME_BYTES: Final = 255
 # Excludes the smallest smallint. With client-side binding it is sent as -32768::smallint, which
 # overflows because the cast is applied before the minus sign.
 PRIORITIES: Final = range(-32_767, 32_768)
+
+
+#: Valid chunk sizes. The maximum is the number of outcomes that a worker records at once.
+CHUNK_SIZES: Final = range(2, 501)
 
 
 def option_problems(definition: JobDefinition) -> list[str]:
@@ -218,3 +223,41 @@ def _is_schema(schema: object) -> bool:
     return isinstance(schema, type) and (
         hasattr(schema, "model_validate") or dataclasses.is_dataclass(schema)
     )
+
+
+def signature_of_jobs(
+    name: str, function: Callable[..., Any], schema: type[Any] | None
+) -> inspect.Signature:
+    """Return the signature used to enqueue one job of a chunk.
+
+    The handler takes a list of jobs, so the schema defines their arguments. Without a schema, any
+    keyword arguments are accepted.
+    """
+    parameters = list(inspect.signature(function).parameters.values())
+    if [one.kind for one in parameters] != [inspect.Parameter.POSITIONAL_OR_KEYWORD]:
+        raise InvalidHandler(
+            f"Invalid job {name!r}: with chunk, the handler must take one argument, the list of "
+            f"jobs: def {function.__name__}(jobs). Read each job's arguments from job.arguments."
+        )
+    # A schema that is not a class is reported with the other options.
+    if isinstance(schema, type):
+        return inspect.signature(schema)
+    anything = inspect.Parameter("arguments", inspect.Parameter.VAR_KEYWORD)
+    return inspect.Signature([anything])
+
+
+def chunk_problems(definition: JobDefinition) -> list[str]:
+    """Validate the chunk size, and reject the options that cannot be combined with it."""
+    size = definition.chunk
+    if size is None:
+        return []
+    if type(size) is not int or size not in CHUNK_SIZES:
+        return [f"chunk must be an integer from 2 to 500, not {short_repr(size)}."]
+    others = {
+        "atomic": definition.atomic,
+        "progress_timeout": definition.progress_timeout is not None,
+        f"pool={PROCESSES!r}": definition.pool == PROCESSES,
+    }
+    return [
+        f"chunk cannot be combined with {name}." for name, is_used in others.items() if is_used
+    ]

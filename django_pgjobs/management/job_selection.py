@@ -77,9 +77,6 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             "request_id": uuid4().hex,
         }
 
-    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        return self.divide_jobs(options) if options["id"] else super().divide(options)
-
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
         self.actor = shell_user()

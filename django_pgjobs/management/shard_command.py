@@ -165,9 +165,11 @@ class ShardCommand(PrintingCommand):
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Return the options for each shard that has work to do. Empty means: run just once."""
+        if options.get("id"):
+            return self._divide_jobs(options)
         return dict.fromkeys(chosen_shards(options), options)
 
-    def divide_jobs(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+    def _divide_jobs(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Give each shard the ``id`` arguments of the jobs that it has."""
         chosen = options["shard"] or list(get_shards())
         if len(options["shard"]) == 1:

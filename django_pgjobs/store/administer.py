@@ -9,7 +9,16 @@ from typing import TypedDict, Unpack
 
 from ..states import JobStatus
 from .connections.arrays import bigints
-from .execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
+from .execute import (
+    Executor,
+    JobId,
+    execute,
+    fetch_row,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
 from .history import read_lifetimes
 
 
@@ -280,8 +289,7 @@ def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[AffectedJob]:
 def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
     """Count the outcomes of redriven jobs. See sql/administer/count_redrive_outcomes.sql."""
     params = {"ids": list(ids), "since": since}
-    (ends,) = fetch_rows(connection, "administer/count_redrive_outcomes", params, Ends)
-    return ends
+    return fetch_row(connection, "administer/count_redrive_outcomes", params, Ends)
 
 
 def list_bulk_actions(connection: Executor) -> list[int]:
@@ -300,8 +308,7 @@ def find_unfinished_jobs(
 ) -> FoundJobs:
     """Search one batch of unfinished jobs. See sql/administer/find_unfinished_jobs.sql."""
     params = {"after_id": after_id, "until_id": until_id, "limit": limit, **wanted}
-    (found,) = fetch_rows(connection, "administer/find_unfinished_jobs", params, FoundJobs)
-    return found
+    return fetch_row(connection, "administer/find_unfinished_jobs", params, FoundJobs)
 
 
 def count_unfinished_jobs(
@@ -309,8 +316,7 @@ def count_unfinished_jobs(
 ) -> CountedJobs:
     """Count the unfinished jobs that match. See sql/administer/count_unfinished_jobs.sql."""
     params = {"limit": limit, "samples": samples, **wanted}
-    (found,) = fetch_rows(connection, "administer/count_unfinished_jobs", params, CountedJobs)
-    return found
+    return fetch_row(connection, "administer/count_unfinished_jobs", params, CountedJobs)
 
 
 def find_unsuccessful_jobs(
@@ -325,8 +331,7 @@ def find_unsuccessful_jobs(
     """Search a batch of dead or cancelled jobs. See sql/administer/find_unsuccessful_jobs.sql."""
     batch = {"after_id": after_id, "until_id": until_id, "limit": limit}
     params = {**batch, "fingerprint": fingerprint, **wanted}
-    (found,) = fetch_rows(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)
-    return found
+    return fetch_row(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)
 
 
 def find_chosen_jobs(
@@ -334,21 +339,18 @@ def find_chosen_jobs(
 ) -> FoundJobs:
     """Find jobs by id, within the given tenants. See sql/administer/find_chosen_jobs.sql."""
     params = {"ids": list(ids), "tenants": None if tenants is None else list(tenants)}
-    (found,) = fetch_rows(connection, "administer/find_chosen_jobs", params, FoundJobs)
-    return found
+    return fetch_row(connection, "administer/find_chosen_jobs", params, FoundJobs)
 
 
 def read_last_id(connection: Executor) -> JobId:
     """Return the highest job id issued so far. See sql/administer/read_last_id.sql."""
-    (last_id,) = fetch_values(connection, "administer/read_last_id", {})
-    return JobId(last_id)
+    return JobId(fetch_value(connection, "administer/read_last_id", {}))
 
 
 def list_payload_files(connection: Executor, *, after_id: int, limit: int) -> UsedFiles:
     """Find the argument files of a batch of jobs. See sql/administer/list_payload_files.sql."""
     params = {"after_id": after_id, "limit": limit}
-    (found,) = fetch_rows(connection, "administer/list_payload_files", params, UsedFiles)
-    return found
+    return fetch_row(connection, "administer/list_payload_files", params, UsedFiles)
 
 
 def erase_jobs(connection: Executor, ids: Sequence[JobId]) -> int:

@@ -13,6 +13,7 @@ from .execute import (
     FenceToken,
     JobId,
     WorkerId,
+    fetch_row,
     fetch_rows,
     fetch_value,
     fetch_values,
@@ -273,8 +274,7 @@ def wake_idle_workers(connection: Executor, queues: Sequence[str], *, count: int
 
 def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None) -> Staged:
     """Move due jobs from waiting to pending. See sql/claim/stage_jobs.sql."""
-    (staged,) = fetch_rows(connection, "claim/stage_jobs", {"limit": limit, "now": now}, Staged)
-    return staged
+    return fetch_row(connection, "claim/stage_jobs", {"limit": limit, "now": now}, Staged)
 
 
 def _read(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:

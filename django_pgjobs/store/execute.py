@@ -83,6 +83,14 @@ def fetch_rows(
         return [row_type(**dict(zip(names, row, strict=True))) for row in cursor.fetchall()]
 
 
+def fetch_row(
+    connection: Executor, name: str, params: Mapping[str, Any], row_type: type[Row]
+) -> Row:
+    """Like ``fetch_rows``, for a statement that always returns one row."""
+    (row,) = fetch_rows(connection, name, params, row_type)
+    return row
+
+
 def fetch_values(connection: Executor, name: str, params: Mapping[str, Any]) -> list[Any]:
     """Execute the statement ``name`` and return its only column."""
     return [value for (value,) in run(connection, name, params)]

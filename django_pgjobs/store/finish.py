@@ -11,7 +11,17 @@ from typing import Any
 from ..states import JobStatus, Outcome
 from .connections.arrays import bigints
 from .enqueue import NewJob, params_of
-from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
+from .execute import (
+    Executor,
+    FenceToken,
+    JobId,
+    WorkerId,
+    execute,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
 
 
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
@@ -175,8 +185,7 @@ def adopt_job(
 ) -> FenceToken:
     """Mark a job as claimed after its attempt ran elsewhere. See sql/finish/adopt_job.sql."""
     params = {"id": job_id, "worker_id": worker_id, "began_at": began_at}
-    (token,) = fetch_values(connection, "finish/adopt_job", params)
-    return FenceToken(token)
+    return FenceToken(fetch_value(connection, "finish/adopt_job", params))
 
 
 def end_attempts(

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import cache
 from typing import Any, Final
 
@@ -141,11 +141,8 @@ class _Borrower(BaseDatabaseWrapper):
 
     def _send(self, sql: str) -> None:
         # Bypass Django's cursors, so that a test that counts queries doesn't count these.
-        cursor = self._lender.connection.cursor()
-        try:
+        with closing(self._lender.connection.cursor()) as cursor:
             cursor.execute(sql)
-        finally:
-            cursor.close()
 
 
 class _SqliteBorrower(_Borrower):

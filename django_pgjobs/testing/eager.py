@@ -10,7 +10,8 @@ from django.db import connections
 from django.db.transaction import Atomic
 from django.test.utils import TestContextDecorator
 
-from ..conf import chosen_shard, get_shards
+from ..conf import get_shards
+from ..shards import on_shard
 from .runs import JobRun, helper_calls, run_jobs
 from .statements import statement_executed
 
@@ -99,11 +100,8 @@ class _EagerBlock:
             return
         self._has_new_jobs = False
         # The enqueue has chosen its shard, but the job may enqueue on others.
-        token = chosen_shard.set(None)
-        try:
+        with on_shard(None):
             self.runs += run_jobs(raise_errors=self._raise_errors)
-        finally:
-            chosen_shard.reset(token)
 
 
 def _list_atomic_blocks() -> list[Atomic]:

@@ -10,13 +10,12 @@ import pytest
 
 from django_pgjobs import enqueue, enqueue_batch
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
-from django_pgjobs.definitions import chunk_options
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
 from django_pgjobs.definitions.attempts import cursors, errors, logs, progress
 from django_pgjobs.definitions.gates import breakers, limits
 from django_pgjobs.definitions.schedules import declaration
 from django_pgjobs.definitions.steps import journal, waits
-from django_pgjobs.definitions.validation import MAX_NAME_BYTES, PRIORITIES
+from django_pgjobs.definitions.validation import CHUNK_SIZES, MAX_NAME_BYTES, PRIORITIES
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
@@ -119,7 +118,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Traceback": f"{errors.MAX_TRACEBACK:,} characters",
         "Log of an attempt": f"{logs.MAX_ENTRIES} entries, {logs.MAX_CHARACTERS:,} characters",
         "Progress message": f"{progress.MAX_MESSAGE} characters",
-        "Jobs in a chunk": f"{chunk_options.SIZES[0]} to {chunk_options.SIZES[-1]}",
+        "Jobs in a chunk": f"{CHUNK_SIZES[0]} to {CHUNK_SIZES[-1]}",
         "Period of a breaker or retry budget": f"{breakers.LONGEST_PERIOD.seconds // 60} minutes",
         "Missed runs to catch up on": f"{declaration.MOST_CAUGHT_UP:,}",
         "Jitter": f"{declaration.LONGEST_JITTER.total_seconds() / 3600:.0f} hours",

@@ -11,6 +11,7 @@ process does the work: see ``administration.bulk``.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import islice
@@ -23,12 +24,13 @@ from django.core.exceptions import BadRequest
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.html import format_html
 from django.utils.translation import gettext as _
-from django.utils.translation import gettext_lazy
+from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import bulk
 from ...administration.bulk import Preview
 from ...administration.bulk.previews import preview_shard
 from ...administration.dependents import describe_dependents
+from ...administration.enqueue_notes import warn_of_queue
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ...administration.operations.selection import find_batches
 from ...conf import get_settings
@@ -41,10 +43,11 @@ from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.shards import ask_available_shards, shard_down_message, with_shard
 from ..jobs.columns import preview
+from ..jobs.filters import suggested_queues
 from ..jobs.tables import is_narrowed, ungrouped, visible_ids
 from . import bulk_texts as texts
 from .base import Confirmation
-from .bulk_forms import BulkForm, FilterForm, RedriveForm, RescheduleForm, parse_filter
+from .bulk_forms import BulkForm, FilterForm, MoveForm, RedriveForm, RescheduleForm, parse_filter
 
 #: A request that skips the confirmation processes at most this many batches, to avoid a timeout.
 _DIRECT_BATCHES: Final = 10
@@ -293,3 +296,33 @@ PURGE_UNFINISHED: Final = BulkConfirmation(
     is_dangerous=True,
 )
 PURGE_FINISHED: Final = replace(PURGE_UNFINISHED, filter=UnsuccessfulFilter)
+
+
+class _Move(BulkConfirmation):
+    def describe(
+        self, page: LinkedAdmin, request: HttpRequest, selection: Selection
+    ) -> dict[str, Any]:
+        queues = suggested_queues(request.user)
+        return super().describe(page, request, selection) | {"queues": queues}
+
+    def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
+        """Say why jobs of the first batch were refused, and if no worker would run the others."""
+        refused: Counter[str] = Counter()
+        # The bound lets the primary key find them.
+        for entry in AuditEntry.objects.filter(pk__gt=action_id, part_of=action_id):
+            refused.update(entry.details.get("refused", {}))
+        for reason, jobs in refused.items():
+            text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
+            messages.warning(request, text % {"count": grouped(jobs)} + " " + _(reason))
+        queue = form.cleaned_data["to_queue"]
+        for text in warn_of_queue(queue, get_settings().database) if queue else ():
+            messages.warning(request, text)
+
+
+MOVE: Final = _Move(
+    name="move",
+    label=gettext_lazy("Move jobs"),
+    filter=UnfinishedFilter,
+    explain=texts.explain_move,
+    form=MoveForm,
+)

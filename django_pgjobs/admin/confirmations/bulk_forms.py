@@ -14,6 +14,7 @@ from django.utils.translation import gettext_lazy
 from ...administration.bulk import Pace
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ...administration.operations import wanted_ids
+from ...administration.operations.moves import check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.durations import local_time
@@ -139,3 +140,38 @@ class RedriveForm(BulkForm):
             tolerance=_TOLERANCE if data["stops"] else None,
         )
         return super().arguments() | {"pace": pace}
+
+
+def _job_choices() -> list[tuple[str, Any]]:
+    names = sorted(one.name for one in registry if not one.is_foreign)
+    return [("", _("unchanged")), *zip(names, names, strict=True)]
+
+
+class MoveForm(BulkForm):
+    """Also asks for the new queue and the new job name."""
+
+    to_queue = forms.CharField(
+        label=gettext_lazy("New queue"),
+        required=False,
+        widget=forms.TextInput({"list": "pg-queues", "placeholder": gettext_lazy("unchanged")}),
+    )
+    to_job = forms.ChoiceField(
+        label=gettext_lazy("New job name"), required=False, choices=_job_choices
+    )
+
+    def clean(self) -> None:
+        options = self._options()
+        if not (options or self.errors.keys() - {"reason"}):
+            raise forms.ValidationError(_("Choose a new queue, a new job name, or both."))
+        if "queue" in options:
+            try:
+                check_destination(options["queue"], None)
+            except OperationError as error:
+                self.add_error("to_queue", str(error))
+
+    def arguments(self) -> dict[str, Any]:
+        return super().arguments() | {"options": self._options()}
+
+    def _options(self) -> dict[str, str]:
+        given = {name: self.cleaned_data.get(f"to_{name}") for name in ("queue", "job")}
+        return {name: value for name, value in given.items() if value}

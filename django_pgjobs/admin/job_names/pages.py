@@ -25,7 +25,7 @@ from ..common.base import LinkedAdmin
 from ..common.charts import sparkline
 from ..common.links import admin_url
 from ..common.timeouts import cached, with_timeout
-from ..confirmations.bulk_moves import MOVE
+from ..confirmations.bulk import MOVE
 from ..jobs.lists import Suspension
 from ..jobs.tables import is_narrowed, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB

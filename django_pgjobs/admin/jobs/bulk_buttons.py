@@ -13,13 +13,13 @@ from ...states import FINAL, JobStatus
 from ..common.links import admin_url
 from ..confirmations.bulk import (
     CANCEL,
+    MOVE,
     PURGE_FINISHED,
     PURGE_UNFINISHED,
     REDRIVE,
     RESCHEDULE,
     BulkConfirmation,
 )
-from ..confirmations.bulk_moves import MOVE
 from .filters import JobFilter
 from .lists import BY_STATUS, State, Suspension
 

@@ -114,7 +114,7 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     pages: ClassVar[Any] = {
         "cancel": lambda: views.bulk.CANCEL.view,
         "reschedule": lambda: views.bulk.RESCHEDULE.view,
-        "move": lambda: views.bulk_moves.MOVE.view,
+        "move": lambda: views.bulk.MOVE.view,
         "purge": lambda: views.bulk.PURGE_UNFINISHED.view,
         "names": lambda: views.name_pages.show_names,
         "name": lambda: views.name_pages.show_name,

@@ -29,8 +29,6 @@ from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
 from .payloads import decode_stored, encode_value
 
-__all__ = ["read_argument", "read_arguments", "read_json", "text_of"]
-
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
 

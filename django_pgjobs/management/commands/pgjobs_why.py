@@ -22,9 +22,6 @@ class Command(ShardCommand):
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         return options | {"is_list": len(options["id"]) > 1}
 
-    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        return self.divide_jobs(options)
-
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
         found = [diagnose(job_id) for job_id in options["id"]]

@@ -17,5 +17,4 @@ SELECT coalesce(array_agg(chosen.id ORDER BY chosen.id), '{}') AS ids,
     NULL::bigint AS last_id,
     0 AS examined
 FROM chosen
-WHERE %(tenants)s::bigint[] IS NULL
-    OR chosen.tenant_id = ANY (%(tenants)s::bigint[])
+WHERE @is_of_tenants(chosen)

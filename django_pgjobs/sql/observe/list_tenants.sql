@@ -141,8 +141,7 @@ tenant AS (
         SELECT deaths.tenant_id, NULL, 0, 0, deaths.dead
         FROM deaths
     ) AS known
-    WHERE %(tenants)s::bigint[] IS NULL
-        OR known.tenant_id = ANY (%(tenants)s::bigint[])
+    WHERE @is_of_tenants(known)
     GROUP BY known.tenant_id
 ),
 chosen AS (

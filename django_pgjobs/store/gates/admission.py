@@ -17,7 +17,17 @@ import psycopg
 from ...sql import statement
 from ..connections.arrays import bigints
 from ..connections.stateless import execute_together
-from ..execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
+from ..execute import (
+    Executor,
+    FenceToken,
+    JobId,
+    WorkerId,
+    execute,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
 
 #: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
@@ -227,8 +237,7 @@ def read_heads(connection: Executor, gates: Iterable[str]) -> list[Head]:
 
 def may_unblock(connection: Executor) -> bool:
     """Return whether this role may unblock jobs. See sql/gates/may_unblock.sql."""
-    (answer,) = fetch_values(connection, "gates/may_unblock", {})
-    return bool(answer)
+    return bool(fetch_value(connection, "gates/may_unblock", {}))
 
 
 def delete_positions(connection: Executor, ids: Sequence[JobId]) -> None:

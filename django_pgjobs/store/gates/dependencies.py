@@ -10,7 +10,16 @@ from typing import Any, Final
 
 from ...gate_names import BATCH, JOB
 from ..connections.arrays import bigints
-from ..execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
+from ..execute import (
+    Executor,
+    JobId,
+    execute,
+    fetch_row,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
 
 #: The maximum number of jobs that one call of ``resolve_dependents`` handles.
 MAX_RESOLVED: Final = 500
@@ -300,10 +309,7 @@ def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
 
 def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
     """Return the progress of a batch. See sql/dependencies/count_batch.sql."""
-    (progress,) = fetch_rows(
-        connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress
-    )
-    return progress
+    return fetch_row(connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress)
 
 
 def keep_parents(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
+from ..execute import Executor, JobId, fetch_row, fetch_value, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,8 +48,7 @@ class Floors:
 
 def read_epochs(connection: Executor) -> Epochs:
     """Return the positions of epochs and horizon. See sql/epochs/read_epochs.sql."""
-    (epochs,) = fetch_rows(connection, "epochs/read_epochs", {}, Epochs)
-    return epochs
+    return fetch_row(connection, "epochs/read_epochs", {}, Epochs)
 
 
 def move_epoch(connection: Executor) -> int:
@@ -102,8 +101,7 @@ def raise_running_epoch_low(connection: Executor, *, epoch: int) -> bool:
 
 def write_floors(connection: Executor, *, epoch: int) -> Floors:
     """Keep the epochs before ``epoch``. See sql/epochs/write_floors.sql."""
-    (floors,) = fetch_rows(connection, "epochs/write_floors", {"epoch": epoch}, Floors)
-    return floors
+    return fetch_row(connection, "epochs/write_floors", {"epoch": epoch}, Floors)
 
 
 def use_floors(connection: Executor, *, generation: int) -> int:

@@ -6,6 +6,8 @@ are derived from a date and quoted by psycopg.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Any, Final
@@ -125,8 +127,7 @@ def create_default(
     schema = find_schema(connection, table=table)
     name = f"{table}_default"
     names = {"parent": sql.Identifier(schema, table), "default": sql.Identifier(schema, name)}
-    with connection.transaction(), connection.cursor() as cursor:
-        _limit_lock_wait(cursor, lock_timeout)
+    with _ddl_cursor(connection, lock_timeout) as cursor:
         for command in _CREATE_DEFAULT:
             cursor.execute(sql.SQL(command).format(**names))
         _match_parent(connection, table, names["default"])
@@ -169,8 +170,7 @@ def create_partition(
         "starts_at": sql.Literal(starts_at.isoformat()),
         "ends_at": sql.Literal((starts_at + timedelta(days=1)).isoformat()),
     }
-    with connection.transaction(), connection.cursor() as cursor:
-        _limit_lock_wait(cursor, lock_timeout)
+    with _ddl_cursor(connection, lock_timeout) as cursor:
         hold = (_HOLD,) if is_today else ()
         attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
         for command in (*_CREATE, *hold, *attach):
@@ -191,8 +191,7 @@ def protect_partition(
 
     Default privileges may let a role query a partition, where the parent's policies don't apply.
     """
-    with connection.transaction(), connection.cursor() as cursor:
-        _limit_lock_wait(cursor, lock_timeout)
+    with _ddl_cursor(connection, lock_timeout) as cursor:
         cursor.execute(_PROTECT.format(sql.SQL(name)))
 
 
@@ -205,8 +204,7 @@ def drop_partition(
         psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``. Completions
             have waited no longer than that.
     """
-    with connection.transaction(), connection.cursor() as cursor:
-        _limit_lock_wait(cursor, lock_timeout)
+    with _ddl_cursor(connection, lock_timeout) as cursor:
         # Quoted by the server, see list_partitions.
         cursor.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(partition.name)))
 
@@ -232,8 +230,7 @@ def detach_partition(
         psycopg.errors.LockNotAvailable: as for ``drop_partition``.
     """
     quoted = sql.SQL(partition.name)
-    with connection.transaction(), connection.cursor() as cursor:
-        _limit_lock_wait(cursor, lock_timeout)
+    with _ddl_cursor(connection, lock_timeout) as cursor:
         # CONCURRENTLY is not possible while there is a DEFAULT partition.
         detach = sql.SQL("ALTER TABLE {} DETACH PARTITION {}")
         cursor.execute(detach.format(sql.Identifier(table), quoted))
@@ -285,6 +282,9 @@ def _match_parent(
         connection.execute(command.format(partition, sql.Identifier(tables.owner)))
 
 
-def _limit_lock_wait(cursor: psycopg.Cursor[Any], lock_timeout: timedelta) -> None:
+@contextmanager
+def _ddl_cursor(connection: psycopg.Connection[Any], lock_timeout: timedelta) -> Iterator[Any]:
     milliseconds = int(lock_timeout / timedelta(milliseconds=1))
-    cursor.execute("SELECT set_config('lock_timeout', %s, true)", [str(milliseconds)])
+    with connection.transaction(), connection.cursor() as cursor:
+        cursor.execute("SELECT set_config('lock_timeout', %s, true)", [str(milliseconds)])
+        yield cursor

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from ..execute import Executor, fetch_rows
+from ..execute import Executor, fetch_row, fetch_rows
 
 #: Where the count of overdue jobs stops.
 OVERDUE_AT_MOST: Final = 1_000
@@ -64,5 +64,4 @@ def list_unresponsive_workers(
 def read_vitals(connection: Executor, *, lost_after: timedelta) -> Vitals:
     """Return the vital signs of the deployment. See sql/observe/read_vitals.sql."""
     params = {"lost_after": lost_after, "most": OVERDUE_AT_MOST}
-    (vitals,) = fetch_rows(connection, "observe/read_vitals", params, Vitals)
-    return vitals
+    return fetch_row(connection, "observe/read_vitals", params, Vitals)
