@@ -69,6 +69,9 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         has_filter = any(options[name] for name in self.filters)
         if bool(options["id"]) + has_filter + options["all"] != 1:
             raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
+        for name in ("background", "rate"):
+            if options["id"] and options.get(name):
+                self.warn(f"--{name} is ignored: jobs that are listed by id are handled at once.")
         check_reason(options["reason"])
         check_period(options)
         check_queues(options["queue"], self.warn)

@@ -209,3 +209,11 @@ def test_a_reschedule_in_the_background_keeps_its_time():
     work_on(BulkAct.objects.get().pk)
 
     assert ActiveJob.objects.get().scheduled_at.year == 2100
+
+
+@pytest.mark.parametrize("option", ["--background", "--rate=5"])
+def test_listed_jobs_are_handled_at_once_with_a_warning(option, capsys):
+    dead = factories.dead_job()
+
+    assert run("pgjobs_redrive", dead.id, option) == ["redriven: 1"]
+    assert option.partition("=")[0] in capsys.readouterr().err
