@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from django.conf import settings as django_settings
 from django.db import transaction
@@ -191,7 +191,6 @@ def put_schedule(
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
-    row: CronSchedule
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
         on_shard(route_schedule(schedule.name, *route)),
@@ -214,7 +213,7 @@ def put_schedule(
             row.refresh_from_db(using=get_settings().database)
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
-    return row
+    return cast("CronSchedule", row)
 
 
 @contextmanager
