@@ -29,6 +29,7 @@ from django_pgjobs.models import (
     Quota,
     TenantConfig,
 )
+from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.shards import ask_each, shard_of
 from django_pgjobs.sql import statement
 from django_pgjobs.store.shards.moves import list_prepared
@@ -180,6 +181,16 @@ def test_cursors_attempts_dead_jobs_and_keys_are_moved(switch):
     assert (shard_of(dead.id), shard_of(plain.id)) == ("home", "eu")
     assert redrive(None, [dead.id]).redriven == [dead.id]
     assert hourly.using(tenant=ABROAD).enqueue().id == once.id
+
+
+def test_a_moved_checkpoint_remembers_the_step_that_it_follows(switch):
+    resume.using(tenant=ABROAD).enqueue()
+    run_jobs(raise_errors=False)
+    assert JobCursor.objects.using("eu").update(after_step=2) == 1
+
+    switch().run()
+
+    assert JobCursor.objects.using("home").get().after_step == 2
 
 
 def test_moved_jobs_of_a_group_run_before_newer_ones(switch):
