@@ -21,10 +21,6 @@ from ..monitoring.server import read_schema_owner
 #: The partitioned tables and their partition keys.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
 
-#: Planning for months of partitions takes ten times as long as running a query, so history queries
-#: specify a time range. This margin allows for clocks that were set back.
-CLOCK_SKEW: Final = timedelta(days=1)
-
 
 @dataclass(frozen=True, slots=True)
 class Partition:
