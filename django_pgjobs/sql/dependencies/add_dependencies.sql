@@ -13,7 +13,7 @@
 -- Returns `gate` of each blocked job, and `missing_id` of each missing parent. If any is missing, the
 -- caller rolls back.
 -- Locks   only new rows.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
     SELECT unordered.job_id,
         unordered.parent_id,

@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- Returns `id` of each, and `fallback_id`.
--- Index   jobs_active_pkey, jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey
 SELECT released.id,
     released.fallback_id
 FROM (

@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- Returns `id` of each, and `is_redriving`: another session has a redrive open. See hold_cancellations.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 SELECT missed.id,
     EXISTS (
         SELECT FROM pg_locks

@@ -7,7 +7,7 @@
 --
 -- Returns `id` of each job that can't be redriven, because its fallback is under way or locked.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
--- Index   jobs_active_pkey, jobs_completed_pkey in every partition
+-- Index   jobs_active_pkey
 WITH released AS MATERIALIZED (
     @fallbacks(%(ids)s::bigint[])
 ),

@@ -15,7 +15,7 @@
 -- is true for such a job, and for one with a reason. For `is_unneeded`, see the fragment verdicts.
 -- Also returns `id` and `queue_name` of up to 500 resumed workflows. For those that it leaves, see find_unsettled.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
--- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch, pgjobs_steps_awaited
+-- Index   jobs_active_lines, jobs_active_batch, pgjobs_steps_awaited
 WITH hint AS MATERIALIZED (@commit_without_waiting()),
 -- CASE fixes the evaluation order: a batch is closed only if it has dependents and no unfinished member.
 ended AS MATERIALIZED (

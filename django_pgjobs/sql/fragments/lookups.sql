@@ -1,5 +1,5 @@
 -- Lookups in the history by id, which plan and lock only the partitions that they need: see docs/internals/history.md.
--- Each call plans a query, so pass all ids at once.
+-- Each call plans a query on jobs_completed_pkey, so pass all ids at once.
 
 -- with_history_locked(ids): an array of ids, unchanged, because the parent table has no rows of its own.
 -- Naming it locks it before the statement takes its snapshot, so no partition is dropped in between.

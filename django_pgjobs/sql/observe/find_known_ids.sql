@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- Returns each `id` that exists.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 SELECT given.id
 FROM unnest(%(ids)s::bigint[]) AS given (id)
 WHERE @is_unfinished(given.id)

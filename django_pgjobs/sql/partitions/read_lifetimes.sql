@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- Returns one row: `since`, `until`, `now`, and the number of `attempts` that should have a row.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 SELECT coalesce(min(least(job.created_at, job.until)), statement_timestamp()) AS since,
     coalesce(max(job.until), statement_timestamp()) AS until,
     statement_timestamp() AS now,
