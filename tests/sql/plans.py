@@ -146,6 +146,9 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "idempotency_key": "key 20",
         "idempotency_keys": [f"key {20 * n}" for n in range(1, 101)],
     }
+    if file.path.stem == "measure_ids":
+        today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+        values |= {"starts_at": today - timedelta(days=1), "ends_at": today}
     if file.path.stem in {"find_by_key", "find_taken_keys"}:
         values |= {"tenant_id": 7, "job_name": "tests.noop"}
     return {name: values.get(name) for name in file.placeholders}
