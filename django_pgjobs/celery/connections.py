@@ -15,10 +15,10 @@ from itertools import count, islice
 from time import monotonic
 from typing import Any, Final, TypeVar
 
-from asgiref.sync import AsyncToSync
 from django.db import close_old_connections, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..adapters.asgiref import CALLER, find_sync_caller
 from ..conf import get_shards
 from ..definitions.attempts.context import running_job
 from ..definitions.attempts.persistence import outlast_outage, retry_write
@@ -134,7 +134,7 @@ def call_blocking(function: Callable[[], T]) -> T:
     else:
         # In tests, use the thread that has called async_to_sync() and has the test's transaction.
         # In production that could deadlock, because the thread may be waiting for this loop.
-        if is_test_run() and (caller := getattr(AsyncToSync.executors, "current", None)):
+        if is_test_run() and CALLER.holds and (caller := find_sync_caller()):
             result: T = caller.submit(copy_context().run, function).result()
             return result
         return call_in_thread(function)

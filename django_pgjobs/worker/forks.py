@@ -24,7 +24,6 @@ from io import BufferedWriter
 from typing import Any, Final
 
 import psycopg
-from asgiref.sync import SyncToAsync
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
@@ -132,8 +131,6 @@ def _unlock_streams() -> None:
 
 def _forget_threads() -> None:
     """Forget the executor threads that async handlers use."""
-    # sync_to_async would wait forever for the lane's thread.
-    SyncToAsync.context_to_thread_executor.clear()
     # Forked from such a thread, the child would join itself at exit and fail. Newer versions of
     # Python clear this themselves.
     getattr(concurrent.futures.thread, "_threads_queues", {}).clear()

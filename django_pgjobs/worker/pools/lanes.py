@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import threading
+from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextvars import Context, ContextVar
@@ -21,9 +23,10 @@ from queue import SimpleQueue
 from time import monotonic
 from typing import Any, Final
 
-from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
+from asgiref.sync import sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ...adapters.asgiref import LANES, context_for
 from ..attempts import Attempt
 from ..run.connection_cleanup import (
     clean_connections,
@@ -54,9 +57,11 @@ class Lane(Executor):
     """
 
     def __init__(self) -> None:
+        LANES.require()
         self._context = Context()
-        # asgiref doesn't annotate this class.
-        self._sensitive: Any = ThreadSensitiveContext()
+        # The process in which the thread is running, and a substitute for any other case.
+        self._pid: int | None = None
+        self._spares = defaultdict[int, Executor](partial(ThreadPoolExecutor, 1))
         self._connections: list[BaseDatabaseWrapper] = []
         self._cleaning: asyncio.Task[None] | None = None
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -71,11 +76,9 @@ class Lane(Executor):
         """The number of replaced threads whose calls have not returned. Safe in any thread."""
         return len(self._threads[:-1])
 
-    def open(self) -> None:
+    async def open(self) -> None:
         """Start the thread, without connecting to a database."""
-        self._context.run(SyncToAsync.thread_sensitive_context.set, self._sensitive)
-        executors: Any = SyncToAsync.context_to_thread_executor
-        executors[self._sensitive] = self
+        self._context, self._pid = await context_for(self), os.getpid()
         with self._replacing:
             self._add_thread()
 
@@ -87,6 +90,9 @@ class Lane(Executor):
 
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run ``function`` in the thread, after the earlier calls. asgiref calls this."""
+        if (pid := os.getpid()) != self._pid:
+            # The lane is closed, or a handler has forked. The call would wait forever.
+            return self._spares[pid].submit(function, *args, **kwargs)
         future: Future[Any] = Future()
         self._calls.put((future, partial(function, *args, **kwargs), _caller.get()))
         return future
@@ -123,8 +129,9 @@ class Lane(Executor):
 
     async def close(self) -> None:
         """Close the connections and stop the thread."""
-        SyncToAsync.context_to_thread_executor.pop(self._sensitive, None)
         closed = self.submit(close_connections)
+        # asgiref keeps the lane for as long as a context selects it.
+        self._context, self._pid = Context(), None
         self._calls.put(None)
         await asyncio.wrap_future(closed)
 

@@ -252,7 +252,7 @@ class LoopPool:
 
     async def _main(self) -> None:
         for lane in self._lanes:
-            lane.open()
+            await lane.open()
         self._turns = itertools.cycle(self._lanes)
         self._fill()
         await self._free.wait()
