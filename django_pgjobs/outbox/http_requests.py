@@ -17,6 +17,7 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.connectionpool import HTTPConnectionPool, HTTPSConnectionPool
 
+from ..adapters import Assumption
 from ..exceptions import EventRefused
 from .deadlines import start_thread, timed_out
 
@@ -81,8 +82,7 @@ class Request:
         with self._lock:
             if self._has_ended and connected is not None:
                 raise TimeoutError
-            # pyOpenSSL wraps the socket.
-            self._socket = getattr(connected, "socket", connected)
+            self._socket = connected
 
     def _run(self, url: str, body: bytes, headers: dict[str, str]) -> None:
         _request.set(self)
@@ -132,8 +132,12 @@ class _Connection(HTTPConnection):
     def request(self, *args: Any, **kwargs: Any) -> None:
         if self.sock is None:
             self.connect()
-        _request.get().attach(self.sock)
+        # pyOpenSSL wraps the socket.
+        _request.get().attach(self._vet(getattr(self.sock, "socket", self.sock)))
         super().request(*args, **kwargs)
+
+    def _vet(self, connected: Any) -> Any:
+        return connected
 
 
 class _TlsConnection(_Connection, HTTPSConnection):
@@ -141,7 +145,11 @@ class _TlsConnection(_Connection, HTTPSConnection):
 
 
 class _PublicConnection(_Connection):
+    def _vet(self, connected: Any) -> Any:
+        return _reject_private(connected)
+
     def _new_conn(self) -> socket.socket:
+        # Before the TLS handshake. request() checks again, without relying on a private method.
         return _reject_private(super()._new_conn())
 
 
@@ -168,3 +176,24 @@ class _PublicPool(_Pool):
 
 class _PublicTlsPool(_Pool, HTTPSConnectionPool):
     ConnectionCls: Any = _PublicTlsConnection
+
+
+def _probe_hooks() -> bool:
+    """Requests use our pools and connections, whose private methods urllib3 still calls."""
+
+    def refuse() -> None:
+        raise EventRefused
+
+    pools = new_pools(size=1, seconds=1, allow_private=False)
+    # An empty label can't be encoded, so nothing is looked up even if a hook is bypassed.
+    for url in ("http://probe..invalid", "https://probe..invalid"):
+        connection: Any = pools.connection_from_url(url)._new_conn()
+        connection._new_conn = refuse
+        with suppress(EventRefused):
+            if isinstance(connection, _PublicConnection):
+                connection.connect()
+            return False
+    return hasattr(HTTPConnectionPool, "_put_conn")
+
+
+HOOKS: Final = Assumption("urllib3", "webhooks could reach private addresses", _probe_hooks)

@@ -10,6 +10,7 @@ from typing import Any, Final
 from aiokafka import AIOKafkaProducer
 from aiokafka.errors import KafkaTimeoutError
 
+from ..adapters import Assumption
 from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
@@ -37,6 +38,7 @@ class Kafka(AsyncTarget):
         **options: Any,
     ) -> None:
         super().__init__(name)
+        STOPPING.require()
         self._seconds = seconds_of(timeout)
         self._options = {
             "bootstrap_servers": servers,
@@ -88,3 +90,13 @@ async def _stop(producer: AIOKafkaProducer) -> None:
         await asyncio.wait([sender])
         producer._message_accumulator.fail_all(KafkaTimeoutError())
     await stopping
+
+
+async def _probe_stop() -> bool:
+    # It connects only when it is started.
+    producer = AIOKafkaProducer()
+    await _stop(producer)
+    return callable(producer._message_accumulator.fail_all)
+
+
+STOPPING: Final = Assumption("aiokafka", "a failed producer could not be stopped", _probe_stop)

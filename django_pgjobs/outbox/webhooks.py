@@ -20,7 +20,7 @@ from ..outcomes import Cancel, Retry
 from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
-from .http_requests import Request, new_pools
+from .http_requests import HOOKS, Request, new_pools
 from .targets import Target
 
 #: Concurrent requests per chunk: to one server, and in all. A slow server leaves room for others.
@@ -71,6 +71,7 @@ class Webhooks(Target):
         timeout: Duration = DEFAULT_SECONDS,
     ) -> None:
         super().__init__(name)
+        HOOKS.require()
         self._secrets = [secret] if isinstance(secret, str) else list(secret)
         keys = [_key_of(one) for one in self._secrets]
         if any(len(key) < _SHORTEST_SECRET_BYTES for key in keys):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import re
+import socket
 import ssl
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
@@ -21,6 +22,7 @@ from standardwebhooks import Webhook
 from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.outbox import deadlines, new_event, publish
+from django_pgjobs.outbox.http_requests import HOOKS
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
 from django_pgjobs.testing import run_jobs
@@ -245,6 +247,20 @@ def test_private_addresses_are_not_reached(send, receiver):
     message = JobAttempt.objects.get(job_id=job.id).error_message
     assert re.match(r"127\.0\.0\.1 .*ALLOW_PRIVATE", message)
     assert receiver.requests == []
+
+
+def test_private_addresses_are_not_reached_if_urllib3_skips_our_hook(send, receiver, monkeypatch):
+    def connect(self):
+        self.sock = socket.create_connection(receiver.server_address)
+
+    # A change that the probe at startup has missed.
+    assert HOOKS.holds
+    monkeypatch.setattr("urllib3.connection.HTTPConnection.connect", connect)
+
+    job = send(200, ALLOW_PRIVATE=False)
+
+    assert receiver.requests == []
+    assert first_attempt(job).error_class.endswith("EventRefused")
 
 
 def test_credentials_in_the_url_are_sent(configure, receiver):
