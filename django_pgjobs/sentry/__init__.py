@@ -5,39 +5,48 @@ This module doesn't import the SDK, so a project without Sentry pays only for a 
 
 from __future__ import annotations
 
-import logging
 import sys
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache
-from typing import TYPE_CHECKING
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
 
+from ..adapters import Assumption
 from ..conf import get_settings
 from .marks import IS_REPORTED
 
 if TYPE_CHECKING:
     from .reporter import Reporter
 
-logger = logging.getLogger("django_pgjobs")
+REPORTING: Final = Assumption(
+    "sentry-sdk",
+    "jobs can't be reported or scrubbed",
+    lambda: import_module(".reporter", __name__),
+)
 
 
 def find_reporter() -> Reporter | None:
     """Return what reports to Sentry, or None if the project doesn't use it."""
-    if "sentry_sdk" not in sys.modules:
-        return None
+    return _load_reporter() if _is_wanted() and REPORTING.holds else None
+
+
+def require_scrubbing() -> None:
+    """Raise ImproperlyConfigured if encrypted arguments could reach Sentry."""
+    if get_settings().encryption_keys and _is_wanted():
+        REPORTING.require()
+        _load_reporter().require_scrubbing()
+
+
+def _is_wanted() -> bool:
     # Version 1 has neither this function nor isolation scopes.
-    is_initialized = getattr(sys.modules["sentry_sdk"], "is_initialized", None)
-    if not (is_initialized and is_initialized() and get_settings().sentry):
-        return None
-    return _load_reporter()
+    is_initialized = getattr(sys.modules.get("sentry_sdk"), "is_initialized", None)
+    return bool(is_initialized and is_initialized() and get_settings().sentry)
 
 
 @cache
-def _load_reporter() -> Reporter | None:
-    try:
-        from .reporter import Reporter  # noqa: PLC0415
-    except ImportError as error:
-        logger.warning("Jobs are not reported to Sentry: this SDK is not supported: %s", error)
-        return None
+def _load_reporter() -> Reporter:
+    from .reporter import Reporter  # noqa: PLC0415
+
     return Reporter()
 
 

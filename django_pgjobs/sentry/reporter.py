@@ -7,18 +7,15 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from importlib import import_module
-from inspect import signature
 from typing import Any, Final
 
 import sentry_sdk
-from sentry_sdk.scope import Scope, add_global_event_processor, use_isolation_scope, use_scope
-from sentry_sdk.tracing_utils import has_tracing_enabled
-from sentry_sdk.utils import event_from_exception
+from sentry_sdk.scope import Scope, use_isolation_scope, use_scope
 
 from ..definitions.attempts.context import JobContext, claimed_meta
 from .check_ins import check_in
 from .marks import IS_EXPECTED, IS_REPORTED, TRACE_KEY
-from .scrubbing import IS_PRIVATE, install_scrubbers, mark_private
+from .scrubbing import IS_PRIVATE, SCRUBBING, install_scrubbers, mark_private
 
 #: Versions 2 and 3 have different functions for tracing.
 _sdk: Final[Any] = sentry_sdk
@@ -48,16 +45,23 @@ class Reporter:
         self._is_process_private = True
         install_scrubbers(self._is_private)
 
+    def require_scrubbing(self) -> None:
+        """Raise ImproperlyConfigured if the SDK would send events past the scrubbers."""
+        install_scrubbers(self._is_private)
+        SCRUBBING.require()
+
     def _is_private(self) -> bool:
         running = _running.get()
         return running.is_private if running else self._is_process_private
 
     def trace_headers(self) -> dict[str, str] | None:
         """Return the headers that let a job continue the current trace, if there is one."""
-        if not (has_tracing_enabled(_sdk.get_client().options) and _current_span()):
+        options = _sdk.get_client().options
+        is_tracing = options["traces_sample_rate"] is not None or options["traces_sampler"]
+        if not (is_tracing and _current_span()):
             return None
-        headers = dict(Scope.get_current_scope().iter_trace_propagation_headers())
-        return {name: text for name, text in headers.items() if len(text) <= _LONGEST_HEADER}
+        found = {"sentry-trace": _sdk.get_traceparent(), "baggage": _sdk.get_baggage()}
+        return {key: text for key, text in found.items() if text and len(text) <= _LONGEST_HEADER}
 
     @contextmanager
     def empty_scope(self) -> Iterator[None]:
@@ -105,11 +109,11 @@ class Reporter:
         with _sdk.isolation_scope() as scope:
             _describe(scope, context, is_new=running is None)
             if has_failed and error is not None and IS_EXPECTED not in vars(error):
-                event, hint = _event_of(error)
+                scope.add_event_processor(_mark_unhandled)
                 if running is None:
                     # These errors have no traceback, which would tell the jobs apart.
-                    event["fingerprint"] = ["{{ default }}", context.name]
-                _sdk.capture_event(event, hint=hint)
+                    scope.fingerprint = ["{{ default }}", context.name]
+                _sdk.capture_exception(error)
             check_in(context, "error" if has_failed else "ok")
 
     def note_loss(self, job_id: int, name: str, queue: str, cause: str) -> None:
@@ -178,12 +182,12 @@ def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
         yield span
 
 
-def _event_of(error: BaseException) -> tuple[Any, Any]:
-    options: dict[str, Any] = {"mechanism": {"type": "django_pgjobs", "handled": False}}
-    # Without them, version 2 ignores include_local_variables. Version 3 looks them up itself.
-    if "client_options" in signature(event_from_exception).parameters:
-        options["client_options"] = _sdk.get_client().options
-    return event_from_exception(error, **options)
+def _mark_unhandled(event: Any, hint: Any) -> Any:
+    for exception in event.get("exception", {}).get("values", []):
+        mechanism = exception.get("mechanism") or {}
+        kind = "chained" if mechanism.get("type") == "chained" else "django_pgjobs"
+        exception["mechanism"] = {**mechanism, "type": kind, "handled": False}
+    return event
 
 
 def _drop_death_log(event: Any, hint: Any) -> Any:
@@ -191,4 +195,4 @@ def _drop_death_log(event: Any, hint: Any) -> Any:
     return None if getattr(hint.get("log_record"), IS_REPORTED, False) else event
 
 
-add_global_event_processor(_drop_death_log)
+Scope.get_global_scope().add_event_processor(_drop_death_log)

@@ -7,15 +7,18 @@ everything that the project's code can put a value in is withheld.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 import sentry_sdk
-from sentry_sdk.utils import capture_internal_exceptions
+
+from ..adapters import Assumption
 
 #: The key of an event's hint that decides whether it is scrubbed.
 IS_PRIVATE: Final = "is_private_to_pgjobs"
 
+_ON_PROBE: Final = "on_pgjobs_probe"
 _FILTERED: Final = "[Filtered]"
 
 _OWN_CONTEXTS: Final = ("trace", "runtime", "job")
@@ -32,13 +35,15 @@ class _Scrubber:
     is_private: Callable[[], bool]
 
     def __call__(self, item: Any, hint: Any) -> Any:
+        if _ON_PROBE in hint:
+            return hint[_ON_PROBE](item)
         if not hint.get(IS_PRIVATE, self.is_private()):
             return self.original(item, hint)
         if self.option == "before_send_log":
             return None
         if self.option == "before_send_span":
             # After an error or None, the SDK drops an event, but sends a span as it was.
-            with capture_internal_exceptions():
+            with suppress(Exception):
                 item = self.original(item, hint) or item
             _scrub_streamed_span(item)
         elif (item := self.original(item, hint)) is not None:
@@ -57,6 +62,22 @@ def install_scrubbers(is_private: Callable[[], bool]) -> None:
         original = options.get(name) or (options.get("_experiments") or {}).get(name)
         if not isinstance(original, _Scrubber):
             options[name] = _Scrubber(name, original or (lambda item, _: item), is_private)
+    if not SCRUBBING.holds:
+        # Its own integrations would keep sending, so it isn't enough that we stop.
+        sentry_sdk.get_client().close()
+
+
+def _probe_scrubbers() -> bool:
+    """A running client obeys changed options. If it does, this event is never sent."""
+    seen: list[object] = []
+    event: Any = {"message": "django-pgjobs cannot scrub this SDK's events", "threads": {}}
+    sentry_sdk.get_client().capture_event(event, hint={_ON_PROBE: seen.append})
+    return bool(seen)
+
+
+SCRUBBING: Final = Assumption(
+    "sentry-sdk", "it would see encrypted arguments and is turned off", _probe_scrubbers
+)
 
 
 def mark_private(event: Any, hint: Any) -> Any:

@@ -26,6 +26,7 @@ from typing import ClassVar, Final
 
 from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry
+from ..sentry import require_scrubbing
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from ..store.outages import LONGEST_OUTAGE
@@ -79,6 +80,7 @@ class Worker:
         self, options: WorkerOptions, registry: Registry, *, random: Random | None = None
     ) -> None:
         read_statements()
+        require_scrubbing()
         self.worker_id = WorkerId(new_process_id() + self._id_suffix)
         self._extension = find_extension(registry)
         if self._extension:

@@ -72,6 +72,8 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
         (death,) = of_job(f"fail.{pool}")
         (exception,) = death["exception"]["values"]
         assert exception["type"] == "ZeroDivisionError"
+        assert exception["mechanism"]["type"] == "django_pgjobs"
+        assert exception["mechanism"]["handled"] is False
         assert exception["stacktrace"]["frames"][-1]["vars"]
         assert "ZeroDivisionError" in death["extra"]["hint"]
         assert (death["contexts"]["job"]["attempt"], death["transaction"]) == (2, f"fail.{pool}")
