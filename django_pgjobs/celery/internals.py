@@ -3,16 +3,50 @@
 from __future__ import annotations
 
 import logging
+import sys
 from copy import copy
-from typing import Any
+from functools import partial
+from pkgutil import resolve_name
+from typing import Any, Final
 from weakref import ref
 
 from billiard.einfo import ExceptionWithTraceback  # type: ignore[import-untyped]
 from celery import _state, group, signals, states, uuid
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
-from celery.utils.functional import maybe_list
+from celery.utils.functional import _regen, maybe_list
 from celery.worker import state as worker_state
+
+from ..adapters import Assumption
+
+#: The attributes that we read, patch or override, by owner. An override would silently go unused.
+CLIENT_NAMES: Final = {
+    "celery.backends.base:KeyValueStoreBackend": "_store_result _get_result_meta",
+    "celery.backends.base:Backend": "_ensure_not_eager",
+    "celery.result:AsyncResult": "_maybe_set_cache get wait",
+    "celery.result:ResultSet": "join join_native",
+    "celery:Celery": "_fixups",
+    "celery:Task": "_get_exec_options on_replace",
+    "kombu.transport.virtual:Channel": "_get _put _delete _inplace_augment_message",
+}
+WORKER_NAMES: Final = CLIENT_NAMES | {
+    "billiard.pool:ApplyResult": "_write_to",
+    "celery:_state": "_set_task_join_will_block",
+    "celery.app:trace": "build_tracer setup_worker_optimizations LOG_RECEIVED",
+    "celery.worker.request:Request": "_payload _context _announce_revoked _already_cancelled",
+    "celery.worker:state": "revoked revoked_stamps active_requests should_stop should_terminate",
+}
+
+
+def _probe(names: dict[str, str]) -> bool:
+    for owner, attributes in names.items():
+        for attribute in attributes.split():
+            resolve_name(f"{owner}.{attribute}")
+    return bool(trace.trace_ok_t._fields == ("retval", "info", "runtime", "retstr"))
+
+
+CLIENT: Final = Assumption("Celery", "tasks can't be sent safely", partial(_probe, CLIENT_NAMES))
+WORKER: Final = Assumption("Celery", "tasks can't be run safely", partial(_probe, WORKER_NAMES))
 
 
 def list_apps() -> list[Any]:
@@ -22,6 +56,7 @@ def list_apps() -> list[Any]:
 
 def import_tasks(app: Any) -> None:
     """Import an app's task modules, without setting up Django and running its checks again."""
+    CLIENT.require()
     for fixup in _django_fixups(app):
         # Celery 5.7 connects it for one sender.
         for sender in (app, None):
@@ -145,6 +180,11 @@ def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
             fail_chord_body(backend, backend.app.signature(member), error)
 
 
+def is_lazy(members: Any) -> bool:
+    """Return whether a group's members come from a generator, which iterating would send."""
+    return isinstance(members, _regen)
+
+
 def list_receivers(name: str) -> list[Any]:
     """Return the receivers of one of Celery's signals, for any sender."""
     found = (one() if isinstance(one, ref) else one for _, one in getattr(signals, name).receivers)
@@ -174,9 +214,23 @@ def queue_of(task: Any) -> str:
 
 def add_consumer_step(path: str) -> None:
     """Add a bootstep to the workers of all apps, because a transport doesn't know its own."""
-    from celery.worker.consumer import Consumer  # noqa: PLC0415 - only the transport needs it
 
-    Consumer.Blueprint.default_steps.append(path)
+    def add(**_: Any) -> None:
+        steps = resolve_name("celery.worker.consumer:Consumer").Blueprint.default_steps
+        if path not in steps:
+            steps.append(path)
+
+    # A process that only sends tasks needn't import the consumer.
+    signals.worker_init.connect(add, weak=False)
+    # With gevent, a worker loads its transport only after that signal.
+    if "celery.apps.worker" in sys.modules or "celery.worker.consumer" in sys.modules:
+        add()
+
+
+def allow_gossip(driver: str) -> None:
+    """Let Celery's workers talk to each other through a transport."""
+    for step in ("Gossip", "Mingle"):
+        resolve_name(f"celery.worker.consumer:{step}").compatible_transports.add(driver)
 
 
 def slots_of(consumer: Any) -> int:

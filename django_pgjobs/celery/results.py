@@ -19,7 +19,7 @@ from celery.app.task import Context
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import ResultSet, allow_join_result
-from celery.utils.functional import _regen, maybe_list
+from celery.utils.functional import maybe_list
 from celery.utils.log import get_logger
 from django.db import OperationalError, connections
 from kombu.utils.encoding import ensure_bytes
@@ -55,6 +55,10 @@ class ResultBackend(ResultStorage):
 
     Set Celery's ``result_backend`` to ``"django_pgjobs.celery:ResultBackend"``.
     """
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        internals.CLIENT.require()
+        super().__init__(*args, **kwargs)
 
     # Failed chains
 
@@ -97,8 +101,7 @@ class ResultBackend(ResultStorage):
 
     def apply_chord(self, header_result_args: Sequence[Any], body: Any, **kwargs: Any) -> None:
         group_id, members = header_result_args[:2]
-        # A generator must stay lazy.
-        if not isinstance(members, _regen) and any(isinstance(m, ResultSet) for m in members):
+        if not internals.is_lazy(members) and any(isinstance(m, ResultSet) for m in members):
             shape = self.encode([_shape_of(member) for member in members])
             self._save(self.get_key_for_chord(group_id), shape, kept=self._chord_kept)
 

@@ -22,6 +22,8 @@ from ..worker.forks import isolate_forks
 from ..worker.worker import StopReason
 from .worker import CeleryWorker
 
+internals.allow_gossip(SCHEME)
+
 
 class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
     """Holds the leases from the consumer's first start until Celery's pool has stopped."""
@@ -37,6 +39,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def create(self, parent: Any) -> None:
         """Create the worker before Celery's strategies take hold of the pool's methods."""
+        internals.WORKER.require()
         self._worker = CeleryWorker(parent)
         # Not among the transport's own, or kombu would retry a send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)

@@ -9,23 +9,20 @@ from queue import Empty
 from typing import Any, Final
 
 from celery import current_app
-from celery.worker.consumer import Gossip, Mingle
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from kombu import serialization
 from kombu.transport import virtual
 
 from ..connections import ONE_RETRY, call_blocking, call_retrying, is_in_test
-from ..loading import SCHEME, find_app
+from ..internals import CLIENT
+from ..loading import find_app
 from . import bus, control
 from .options import TransportOptions
 
 #: The replies to commands, by queue. kombu starts to consume them only after it has sent the
 #: command, and on another channel.
 _awaited: Final[dict[str, bus.Subscription]] = {}
-
-Gossip.compatible_transports.add(SCHEME)
-Mingle.compatible_transports.add(SCHEME)
 
 
 class BusChannel(virtual.Channel):  # type: ignore[misc]
@@ -35,6 +32,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
     body_encoding = "utf-8"
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
+        CLIENT.require()
         super().__init__(connection, **kwargs)
         self._options = TransportOptions.parse(connection.client.transport_options)
         self._subscriptions: dict[str, bus.Subscription] = {}

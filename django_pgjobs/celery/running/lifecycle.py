@@ -65,6 +65,7 @@ class CeleryExtension:
 
     def adapt(self, options: WorkerOptions) -> WorkerOptions:
         """Add the queue of settling.py, and use Celery's settings where ours are unset."""
+        internals.WORKER.require()
         conf, own = self._app.conf, options.settings
         if options.queues:
             options = replace(options, queues={SETTLE_QUEUE: 1, **options.queues})
