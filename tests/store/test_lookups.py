@@ -128,13 +128,19 @@ def test_jobs_that_the_hints_miss_are_found(old, connection):
 
 
 @pytest.mark.thorough
-def test_a_search_without_hints_has_no_gaps(connection):
-    for age in range(65):
-        add_day(connection, age, ["jobs_completed"])
+def test_a_search_without_hints_has_no_gaps(connection, connect):
     midnight = NOON.replace(hour=0, minute=0, second=0, microsecond=0)
     ids = [factories.completed_job(completed_at=midnight - timedelta(age)).id for age in range(70)]
+    for age in range(65):
+        if age != 15:
+            add_day(connection, age, ["jobs_completed"])
+    # This snapshot sees one job in the DEFAULT partition, amid days that all have their own.
+    earlier = connect()
+    earlier.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+    add_day(connection, 15, ["jobs_completed"])
 
-    assert [one for (one,) in connection.execute(READ, [ids])] == ids
+    for reader in (connection, earlier):
+        assert [one for (one,) in reader.execute(READ, [ids])] == ids
 
 
 def test_attempts_from_a_wrong_clock_are_read_and_purged(old):
