@@ -244,7 +244,7 @@ def test_each_entry_with_commands_is_tried():
 @pytest.mark.slow
 def test_each_quoted_message_is_in_the_source():
     package = Path(django_pgjobs.__file__).parent
-    files = [*package.glob("observability/*.py"), *package.glob("management/**/*.py")]
+    files = [*package.glob("observability/**/*.py"), *package.glob("management/**/*.py")]
     # The fixed parts of each string's first sentence.
     sentences = [
         re.split(r"%\(\w+\)[sd]", node.value.split(". ")[0])
