@@ -7,6 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property
+from typing import Any
 
 from asgiref.sync import async_to_sync, iscoroutinefunction
 from django.core.exceptions import ImproperlyConfigured
@@ -50,8 +51,10 @@ class Assumption:
             raise ImproperlyConfigured(self.problem)
 
     def _run_probe(self) -> object:
+        probe: Any = self.probe
         if not iscoroutinefunction(self.probe):
-            return self.probe()
-        # This thread may be running an event loop already.
+            return probe()
+        # This thread may be running an event loop, which now waits. So even wrap the probe in the
+        # other thread: asgiref 3.8 would remember this loop, and schedule the probe on it.
         with ThreadPoolExecutor(1, "pgjobs-probe") as executor:
-            return executor.submit(async_to_sync(self.probe)).result()
+            return executor.submit(lambda: async_to_sync(probe)()).result()  # noqa: PLW0108
