@@ -89,14 +89,14 @@ def _names_in_source():
 def _sql_function():
     with connection.cursor() as cursor:
         cursor.execute(
-            "SELECT proargnames, pronargs - pronargdefaults FROM pg_proc "
-            "WHERE proname = 'pgjobs_enqueue'"
+            "SELECT proname, proargnames, pronargs - pronargdefaults FROM pg_proc "
+            "WHERE proname IN ('pgjobs_enqueue', 'pgjobs_key')"
         )
         functions = cursor.fetchall()
-    for names, required in functions:
+    for function, names, required in functions:
         defaults = [Parameter.empty] * required + [None] * (len(names) - required)
         parameters = [
             Parameter(name, Parameter.POSITIONAL_OR_KEYWORD, default=default)
             for name, default in zip(names, defaults, strict=True)
         ]
-        yield from signature_facts("sql:pgjobs_enqueue", parameters)
+        yield from signature_facts(f"sql:{function}", parameters)
