@@ -11,7 +11,7 @@ _APP: Final = Q(content_type__app_label="django_pgjobs")
 
 _VIEWER: Final = _APP & Q(codename__startswith="view_") & ~Q(codename="view_payload")
 
-#: For administrators only: configuration changes, actions that can't be undone, and those that
+#: For administrators only: configuration changes, deleting jobs, and the actions that
 #: let a user run any job or answer for a person.
 _RESERVED: Final = Q(codename__regex="^(add|change|delete|purge|enqueue|move|message)_")
 

@@ -17,7 +17,7 @@ SELECT timestamptz '1970-01-01 00:00:00+00' + jobs_waiting_floor.last_value * in
     LIMIT 1
 )
 
--- is_schedule_due(schedule, time): whether a schedule has a due tick, or a queued one whose previous job has finished.
+-- is_schedule_due(schedule, time): whether a schedule has a due time, or a queued one whose previous job has finished.
 @schedule.enabled AND @schedule.removed_at IS NULL AND (
     @schedule.next_run_at IS NULL
     OR @schedule.next_run_at <= @time
