@@ -16,7 +16,7 @@ from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
 from psycopg import errors
 
-from ..producer.privileges import forget_insert_functions
+from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
 
 FOLDER: Final = Path(__file__).parent / "sql"

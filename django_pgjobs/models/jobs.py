@@ -289,7 +289,7 @@ def find_error(job: ActiveJob | CompletedJob) -> str | None:
         return None  # No attempt has finished yet.
     failures = _recorded_attempts(job).filter(generation=job.generation, error_class__isnull=False)
     last = failures.order_by("-claim").only("error_message", "error_class").first()
-    return last and (last.error_message or last.error_class)
+    return (last.error_message or last.error_class) if last else None
 
 
 def _last_attempt(job: Any) -> JobAttempt:

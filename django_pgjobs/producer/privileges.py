@@ -10,14 +10,11 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.gates.admission import may_unblock
-from ..store.roles import may_call_insert, may_read_results
+from ..store.roles import may_call_insert, may_read_results, with_insert_functions
 
 #: The answers for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 _readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
-
-#: By alias and database name, because many sites open a connection for each request.
-_with_functions: set[tuple[str, str]] = set()
 
 
 def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
@@ -41,14 +38,9 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
 def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     """Return whether the functions for single enqueues have been migrated and granted."""
     database = (wrapper.alias, wrapper.settings_dict["NAME"])
-    if database not in _with_functions and _ask(wrapper, may_call_insert):
-        _with_functions.add(database)
-    return database in _with_functions
-
-
-def forget_insert_functions() -> None:
-    """Look for the functions again, because the schema is changing."""
-    _with_functions.clear()
+    if database not in with_insert_functions and _ask(wrapper, may_call_insert):
+        with_insert_functions.add(database)
+    return database in with_insert_functions
 
 
 def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], bool]) -> bool:

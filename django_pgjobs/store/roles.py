@@ -4,6 +4,15 @@ from __future__ import annotations
 
 from .execute import Executor, execute, fetch_values
 
+#: Where ``may_call_insert`` has held, by alias and database name. Not by connection, because many
+#: sites open one for each request.
+with_insert_functions: set[tuple[str, str]] = set()
+
+
+def forget_insert_functions() -> None:
+    """Look for the functions again, because the schema is changing."""
+    with_insert_functions.clear()
+
 
 def may_cancel(connection: Executor) -> bool:
     """Return whether this role may cancel jobs. See sql/roles/may_cancel.sql."""
