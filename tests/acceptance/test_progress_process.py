@@ -39,5 +39,5 @@ def test_only_a_stalled_handler_loses_its_lease(processes, tmp_path, handler):
         [job.id],
     ).fetchone()
     assert (outcome, has_moved) == ("lost", True)
-    assert f"lease lost: id={job.id}" in worker.output()
+    wait_until(lambda: f"lease lost: id={job.id}" in worker.output(), "the worker notices")
     processes.check_invariants([job.id])
