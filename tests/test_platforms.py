@@ -18,6 +18,8 @@ import asyncio, concurrent.futures.process, concurrent.futures.thread, multiproc
 import os, random, signal, socket, subprocess, sys, uuid
 import django.core.management, django.test.runner, psycopg
 
+# Windows has socket pairs too, which event loops need.
+socket.socketpair = lambda make=socket.socketpair, family=socket.AF_UNIX: make(family)
 for module, names in {
     os: "fork register_at_fork killpg setsid sysconf getuid getpgrp sched_getaffinity",
     signal: "SIGHUP SIGKILL SIGALRM SIGQUIT SIGUSR1 pthread_sigmask setitimer siginterrupt",
