@@ -36,7 +36,7 @@ OTHER = 8
 
 #: What differs between two requests for the same page: tokens and times.
 _VOLATILE = re.compile(
-    r'value="\w{64}"|until=[^"&]+|(\d+(\.\d+)?\s(ms|s|min)\b\s?)+|\d\d:\d\d(:\d\d)?|[\d-]+T[^"]+'
+    r'value="\w{64}"|until=[^"&]+|(\d+(\.\d+)?\s(ms|s|min|h)\b\s?)+|\d\d:\d\d(:\d\d)?|[\d-]+T[^"]+'
 )
 
 
