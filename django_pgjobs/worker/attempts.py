@@ -211,11 +211,6 @@ class AttemptsInFlight:
             self._loads[pool].remove(jobs)
         self._changed.notify_all()
 
-    def is_well_stocked(self, pool: str) -> bool:
-        """Return whether a pool has prefetched several jobs for each of its slots."""
-        load = self._loads[pool]
-        return load.in_flight > 4 * load.size
-
     def all(self) -> list[Attempt]:
         """Return the attempts in flight."""
         with self._changed:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from dataclasses import replace
 from datetime import timedelta
 from random import Random
 from types import SimpleNamespace
@@ -95,23 +94,6 @@ def test_a_result_that_the_server_rejects_leaves_a_note_and_the_success(connecti
     jobs = CompletedJob.objects.in_bulk()
     assert "database" in unkept_reason(jobs[refused.job.id].result)
     assert (jobs[refused.job.id].status, jobs[kept.job.id].result) == ("completed", 7)
-
-
-@pytest.mark.parametrize(
-    ("pool", "jobs", "pauses"), [("processes", 5, 1), ("processes", 1, 0), ("threads", 5, 0)]
-)
-def test_outcomes_wait_for_each_other_only_while_children_have_prefetched_jobs(
-    connection, monkeypatch, pool, jobs, pauses
-):
-    monkeypatch.setattr("django_pgjobs.worker.finish.finisher.sleep", (slept := []).append)
-    in_flight = AttemptsInFlight({pool: Load(1)})
-    for _ in range(jobs):
-        factories.pending_job()
-        in_flight.add([replace(claim(connection), pool=pool)])
-
-    write(in_flight, [(one, Success(*one.key, None)) for one in in_flight.all()])
-
-    assert (len(slept), CompletedJob.objects.count()) == (pauses, jobs)
 
 
 def test_an_attempt_that_was_never_in_flight_frees_no_slot(connection):

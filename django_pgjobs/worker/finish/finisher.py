@@ -11,14 +11,13 @@ from dataclasses import replace
 from datetime import timedelta
 from queue import Empty, SimpleQueue
 from random import Random
-from time import monotonic, sleep
+from time import monotonic
 from typing import Final
 
 import psycopg
 from psycopg import errors
 
 from ...definitions.arguments.payloads import encode_unkept
-from ...definitions.pools import PROCESSES
 from ...states import JobStatus, Outcome
 from ...store.connections.sessions import Session
 from ...store.execute import JobId, WorkerId
@@ -52,10 +51,6 @@ Ended = tuple[Attempt, AttemptOutcome]
 
 #: Maximum number of outcomes in one statement.
 BATCH: Final = 500
-
-#: Seconds to wait for more outcomes of short jobs in child processes. They arrive one by one, and
-#: a commit for each would cost as much as the job. The GIL already bunches those of threads.
-LINGER: Final = 0.01
 
 #: Seconds between retries for outcomes whose rows another session has locked.
 RETRY_LOCKED_EVERY: Final = 0.5
@@ -204,8 +199,6 @@ class Finisher(ServiceThread):
         batch: list[Ended] = []
         with suppress(Empty):
             item = self._submitted.get(timeout=RETRY_LOCKED_EVERY if self._locked else None)
-            if item and item[0].pool == PROCESSES and self._in_flight.is_well_stocked(PROCESSES):
-                sleep(LINGER)
             while item is not None:
                 batch.append(item)
                 if len(batch) >= BATCH:
