@@ -100,7 +100,7 @@ class Partitioner:
             yield from _create_default(connection, table)
         partitions = list_partitions(connection, table=table)
         for day in missing_days(partitions, now, self.days_ahead):
-            yield from _create(connection, table, day, is_today=day == now.astimezone(UTC).date())
+            yield from _create(connection, table, day, now)
         for name in list_exposed(connection, table=table):
             protect_partition(connection, name, lock_timeout=LOCK_TIMEOUT)
             yield name
@@ -235,11 +235,12 @@ def _create_default(connection: psycopg.Connection[Any], table: str) -> list[str
 
 
 def _create(
-    connection: psycopg.Connection[Any], table: str, day: date, *, is_today: bool = False
+    connection: psycopg.Connection[Any], table: str, day: date, now: datetime
 ) -> list[str]:
+    has_begun = day <= now.astimezone(UTC).date()
     try:
         name = create_partition(
-            connection, table=table, day=day, lock_timeout=LOCK_TIMEOUT, is_today=is_today
+            connection, table=table, day=day, lock_timeout=LOCK_TIMEOUT, has_begun=has_begun
         )
         return [name]
     except errors.DuplicateTable as error:
@@ -260,7 +261,7 @@ def _create_past(connection: psycopg.Connection[Any], table: str, now: datetime)
     days = [day for day in list_default_days(connection, table=table) if day < today]
     missing = _uncovered(list_partitions(connection, table=table), days) if days else []
     for day in missing:
-        yield from _create(connection, table, day)
+        yield from _create(connection, table, day, now)
 
 
 def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition) -> None:

@@ -195,6 +195,22 @@ def test_jobs_that_finish_while_their_partition_is_created_are_not_rejected(
     assert creating.result().touched
 
 
+@pytest.mark.parametrize("age", [0, 3])
+def test_a_query_sees_the_rows_that_are_being_moved(connection, connect, background, age):
+    job = factories.completed_job(completed_at=factories.server_now() - age * DAY)
+    maintenance, reader = connect(), connect()
+    if age:
+        today = factories.server_now().astimezone(UTC).date()
+        create_partition(connection, table="jobs_completed", day=today, lock_timeout=DAY)
+
+    with maintenance.transaction():
+        partitioner(days_ahead=0).run_once(maintenance, batch_size=10)
+        reading = background(reader.execute, "SELECT id FROM jobs_completed")
+        wait_until_blocked(connection, reader)
+
+    assert reading.result().fetchall() == [(job.id,)]
+
+
 def test_without_ddl_old_rows_are_deleted_and_no_table_is_created_or_dropped(connection):
     now = factories.server_now()
     old = now - 5 * DAY

@@ -136,7 +136,7 @@ def create_partition(
     table: str,
     day: date,
     lock_timeout: timedelta,
-    is_today: bool = False,
+    has_begun: bool = False,
 ) -> str:
     """Create and attach the partition of ``table`` for one UTC day; return its name.
 
@@ -145,8 +145,9 @@ def create_partition(
     on the parent, so jobs keep completing. Each partition has its own transaction, so that two
     never wait for each other.
 
-    With ``is_today``, completions are blocked briefly. Otherwise PostgreSQL would reject a row
-    that was already routed to DEFAULT, and log the whole row, including the job's arguments.
+    If the day ``has_begun``, it may have rows, so the parent is locked after all. Otherwise a
+    query that was planned without the new partition would miss the moved rows. And PostgreSQL
+    would reject a row that was already routed to DEFAULT, and log it with the job's arguments.
 
     Raises:
         psycopg.errors.DuplicateTable: a table with that name exists but is not attached.
@@ -167,7 +168,7 @@ def create_partition(
         "ends_at": sql.Literal((starts_at + timedelta(days=1)).isoformat()),
     }
     with _ddl_cursor(connection, lock_timeout) as cursor:
-        hold = (_HOLD,) if is_today else ()
+        hold = (_HOLD,) if has_begun else ()
         attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
         for command in (*_CREATE, *hold, *attach):
             cursor.execute(sql.SQL(command).format(**names))
@@ -242,7 +243,7 @@ _CREATE: Final = (
     "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
 )
 _PROTECT: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
-_HOLD: Final = "LOCK TABLE {parent} IN SHARE ROW EXCLUSIVE MODE"
+_HOLD: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
 # Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
 # that the subscriber does not have, even with publish_via_partition_root.
 _TAKE_OUT: Final = (
