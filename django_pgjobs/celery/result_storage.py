@@ -105,10 +105,10 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
             return self._retry(lambda: statement(repaired(connection)), **policy)
 
         def execute() -> T:
-            connection = kept_connection(results_alias())
+            connection = kept_connection(first_shard())
             if not is_in_transaction(connection) or is_in_test(connection):
                 return execute_on(connection)
-            return call_in_thread(lambda: execute_on(connections[results_alias()]))
+            return call_in_thread(lambda: execute_on(connections[first_shard()]))
 
         return call_blocking(execute)
 
@@ -179,11 +179,6 @@ def _pace(
             raise CeleryTimeoutError("The operation timed out.")
         pause = min(max(waited * _PAUSE_SHARE, _SHORTEST_PAUSE), interval)
         sleep(pause if timeout is None else min(pause, timeout - waited))
-
-
-def results_alias() -> str:
-    """Return the database of the results: the first shard, since a task id names none."""
-    return first_shard()
 
 
 def repaired(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:

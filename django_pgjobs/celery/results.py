@@ -24,7 +24,7 @@ from celery.utils.log import get_logger
 from django.db import OperationalError, connections
 from kombu.utils.encoding import ensure_bytes
 
-from ..conf import get_shards
+from ..conf import first_shard, get_shards
 from ..store.celery_results import (
     ChordPart,
     count_chord_part,
@@ -38,7 +38,7 @@ from ..store.celery_results import (
 from ..store.outages import is_unavailable
 from . import internals
 from .connections import kept_connection, without_connecting
-from .result_storage import ResultStorage, expiry_of, repaired, results_alias
+from .result_storage import ResultStorage, expiry_of, repaired
 
 logger: Final = get_logger(__name__)
 
@@ -115,7 +115,7 @@ class ResultBackend(ResultStorage):
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
         # In the caller's transaction, whose rollback would also undo the new member.
-        self._retry(lambda: enlarge_chord(connections[results_alias()], group_id, result.id))
+        self._retry(lambda: enlarge_chord(connections[first_shard()], group_id, result.id))
 
     def on_chord_part_return(self, request: Context, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group and request.chord):
@@ -151,7 +151,7 @@ class ResultBackend(ResultStorage):
 
         The last member needs Django's own, because sending the body runs the project's code.
         """
-        alias = results_alias()
+        alias = first_shard()
         if kept_connection(alias) is connections[alias]:
             return False
         with without_connecting(alias), self._locked(part.group_id):
@@ -166,7 +166,7 @@ class ResultBackend(ResultStorage):
             _MemberFailed: all have returned, and the failure of one has yet to be reported.
             ChordError: the body can't be sent.
         """
-        connection, key = connections[results_alias()], self.get_key_for_chord(part.group_id)
+        connection, key = connections[first_shard()], self.get_key_for_chord(part.group_id)
         with self._locked(part.group_id):
             is_complete, is_repeat = count_chord_part(connection, part)
             if not is_complete:
@@ -199,11 +199,11 @@ class ResultBackend(ResultStorage):
 
     def _delete_chord(self, group_id: str) -> None:
         with self._locked(group_id):
-            delete_chord(connections[results_alias()], group_id)
+            delete_chord(connections[first_shard()], group_id)
 
     def _locked(self, group_id: str) -> AbstractContextManager[None]:
         """Lock a chord in a transaction that ``delay()`` joins."""
-        connection = repaired(connections[results_alias()])
+        connection = repaired(connections[first_shard()])
         return locked_chord(connection, group_id, kept=self._chord_kept)
 
     def _send_body(self, body: Any, values: Mapping[str, Any], shape: bytes | None) -> None:
