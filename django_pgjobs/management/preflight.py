@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from functools import partial
+from math import inf
 from threading import Event, Thread
 from time import monotonic
 from typing import Final
@@ -71,19 +72,24 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
 
 
 def wait_for_schemas(
-    shards: list[PgJobsSettings], *, is_stopped: Callable[[], bool]
+    shards: list[PgJobsSettings], *, is_stopped: Callable[[], bool], timeout: float = inf
 ) -> list[PgJobsSettings]:
     """Like ``wait_for_schema``, but wait for any one shard. Return those that are reachable.
 
     A shard that is down must not keep a process from serving the others.
+
+    Raises:
+        CommandError: also if no shard was reached within ``timeout`` seconds.
     """
-    is_over = Event()
+    is_over, deadline = Event(), monotonic() + timeout
     wait_for = partial(wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped())
     with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
         checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
         # Wait in short intervals, so that signals are handled.
         while not wait(checks, _POLL_EVERY, FIRST_COMPLETED).done:
-            pass
+            if monotonic() > deadline:
+                is_over.set()
+                raise CommandError(f"The database could not be reached for {timeout:g} seconds.")
         reached = wait(checks, _LONGEST_PAUSE).done
         is_over.set()
     for check in checks:

@@ -5,21 +5,25 @@ from __future__ import annotations
 import dataclasses
 import gc
 import json
+import logging
 import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import timedelta
+from math import inf
 from threading import Thread
 from typing import Final, NoReturn
 
+import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
 
-from ..alerts.watcher import alert_threads
+from ..alerts.watcher import alert_threads, watchers_of
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
+from ..observability.database.schema import first_line
 from ..terminal import log_to_stderr
 from ..worker.options import WorkerOptions, connections_needed
 from ..worker.pools.process import start_interpreter
@@ -34,6 +38,8 @@ from .autoreload import Reloader
 from .liveness import run_maintenance
 from .preflight import wait_for_schemas, warn_of_connections
 from .stop_signals import exit_process, handle_stop_signals, run_in_thread
+
+logger = logging.getLogger("django_pgjobs.maintenance")
 
 #: Extra time after the shutdown timeout for a worker to record its last outcomes.
 SLACK: Final = timedelta(seconds=15)
@@ -105,18 +111,21 @@ def run_worker(
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
-    reached = wait_for_schemas(options.served, is_stopped=lambda: stopper.is_stopped)
+    # A timer starts burst workers, which would pile up during an outage.
+    timeout = options.settings.lease_duration.total_seconds() if options.until_empty else inf
+    reached = wait_for_schemas(
+        options.served, is_stopped=lambda: stopper.is_stopped, timeout=timeout
+    )
     if stopper.is_stopped:
         exit_process(0)
     for settings in reached:
-        warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
+        needed = connections_needed(options, registry, maintains=maintains)
+        warn_of_connections(settings, needed + len(watchers_of([settings])))
     warn_of_small_pools(options, registry)
     # Again, because the job modules have been imported by now.
     _refuse_monkey_patches()
-    if maintains and options.until_empty:
-        # The worker may be gone before the reaper's grace period is over.
-        for settings in reached:
-            Maintainer.from_settings(settings, registry).run_once(lambda: stopper.is_stopped)
+    # A burst worker may be gone before the reaper's grace period is over.
+    is_maintained = _maintain_once(reached if maintains and options.until_empty else [], stopper)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
     with maintenance_threads(options.served if maintains else []), alert_threads(options.served):
@@ -129,7 +138,18 @@ def run_worker(
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
     # Skip atexit functions if handlers are still running: they might wait for the handlers, whose
     # jobs have already been requeued.
-    exit_process(reason.value, at_once=worker.has_unfinished_handlers)
+    exit_process(reason.value or int(not is_maintained), at_once=worker.has_unfinished_handlers)
+
+
+def _maintain_once(shards: list[PgJobsSettings], stopper: Stopper) -> bool:
+    """Run each maintenance service. Return False after an error that the next run would repeat."""
+    errors = []
+    for settings in shards:
+        failed = Maintainer.from_settings(settings, registry).run_once(lambda: stopper.is_stopped)
+        for name, error in failed.items():
+            logger.error("The maintenance service %r failed: %s", name, first_line(error))
+            errors.append(error)
+    return not any(isinstance(error, psycopg.ProgrammingError) for error in errors)
 
 
 @contextmanager

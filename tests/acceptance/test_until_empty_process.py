@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from datetime import timedelta
 
 import pytest
@@ -40,6 +41,28 @@ def test_the_exit_code_says_that_a_job_has_died(processes):
     worker = processes.start("pgjobs_worker", "--until-empty")
 
     assert worker.wait() == 5, worker.output()
+
+
+def test_it_gives_up_on_a_database_that_is_down(processes):
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        processes.database_url = f"postgres://shop@127.0.0.1:{refusing.getsockname()[1]}/shop"
+
+        worker = processes.start("pgjobs_worker", "--until-empty")
+
+        assert worker.wait() == 1, worker.output()
+    assert "CommandError: The database could not be reached" in worker.output()
+
+
+def test_the_exit_code_says_that_maintenance_has_failed(role, processes):
+    job = noop.enqueue()
+    processes.environment["PGOPTIONS"] = f"-c role={role}"
+
+    worker = processes.start("pgjobs_worker", "--maintain", "--until-empty")
+
+    assert worker.wait() == 1, worker.output()
+    assert "'partitioner' failed: permission denied" in worker.output()
+    assert processes.status_of(job.id) == "completed"
 
 
 def test_it_waits_for_a_job_that_another_process_is_unblocking(processes, connect):

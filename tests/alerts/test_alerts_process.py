@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -12,13 +13,17 @@ from tests.fix_workers import wait_until
 pytestmark = pytest.mark.process
 
 
-def test_two_workers_report_a_missing_maintenance_process_once(processes, connection, smtp):
-    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
+def send_alerts(processes, smtp):
     processes.environment |= {
         "DJANGO_SETTINGS_MODULE": "tests.alerts.settings",
         "PGJOBS_TEST_SMTP_PORT": str(smtp.port),
         "PGJOBS_TEST_SETTINGS": json.dumps({"ALERT_EMAILS": ["ops@example.com"]}),
     }
+
+
+def test_two_workers_report_a_missing_maintenance_process_once(processes, connection, smtp):
+    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
+    send_alerts(processes, smtp)
     durations = {"ALERT_INTERVAL": 0.25}
     for _ in range(2):
         processes.start("pgjobs_worker", durations=durations)
@@ -33,3 +38,15 @@ def test_two_workers_report_a_missing_maintenance_process_once(processes, connec
 
     alert, _recovery = about_maintenance()
     assert "pgjobs_maintain" in alert.get_content()
+
+
+def test_the_connection_for_alerts_counts_toward_the_limit(processes, smtp):
+    without = processes.worker("--concurrency=1000")
+    send_alerts(processes, smtp)
+
+    needed = [
+        int(re.search(r"up to (\d+) connections", worker.output())[1])
+        for worker in (without, processes.worker("--concurrency=1000"))
+    ]
+
+    assert needed[1] == needed[0] + 1
