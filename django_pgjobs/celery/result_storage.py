@@ -1,5 +1,7 @@
 """Store and await the states of Celery tasks, in the jobs' database on the first shard.
 
+One shard has them all, because a task id names none.
+
 States are written outside the caller's transaction, as with any other backend: ``update_state()``
 is visible at once, and a rollback doesn't undo it.
 """

@@ -46,7 +46,7 @@ from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: The longest that a change of partitions may make job completions wait.
+#: The longest that a change of partitions waits for a lock, with job completions queued behind it.
 LOCK_TIMEOUT: Final = timedelta(milliseconds=300)
 
 
