@@ -30,7 +30,7 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations model outages interruptions replays soak incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -111,6 +111,9 @@ interruptions: $(READY) ## interrupt handlers at 2,000 random points: make inter
 
 replays: $(READY) ## interrupt generated workflows at every point: make replays SEED="1 2"
 	$(BIN)/python -m tests.replays --seed $(SEED)
+
+compatibility: $(READY) ## run the last release's own tests on today's package, or those of COMMIT=3188fa1
+	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT))
 
 soak: $(READY) ## run three million mixed jobs, and fail if the worker's memory keeps growing
 	$(BIN)/python -m tests.soak

@@ -1,0 +1,1 @@
+"""Run a release's own behavioral tests against today's package."""
