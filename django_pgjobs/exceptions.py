@@ -20,6 +20,7 @@
     │   ├── EncryptionKeyMissing
     │   ├── JobInterrupted
     │   ├── LeaseLost
+    │   ├── MigrationPending
     │   ├── NewerPayload
     │   ├── ProcessDied
     │   ├── PoisonPill
@@ -175,6 +176,13 @@ class LeaseLost(AttemptError):
         super().__init__(message)
         self.job_id = job_id
         self.fence_token = fence_token
+
+
+class MigrationPending(AttemptError):
+    """A handler's query needed a missing table or column while a migration was unapplied.
+
+    Never raised: it is recorded as the error of the attempt, which is not counted.
+    """
 
 
 class NewerPayload(AttemptError):

@@ -13,7 +13,7 @@ import django.db
 import django.db.transaction
 import psycopg
 
-from ..conf import LONGEST_DURATION
+from ..conf import LONGEST_DURATION, get_settings
 from ..exceptions import (
     DeclarationError,
     InvalidHandler,
@@ -24,6 +24,7 @@ from ..exceptions import (
 )
 from ..outcomes import Retry
 from ..parsing import Duration, convert_durations, parse_duration, short_repr
+from ..store.migrations import MISSING_SCHEMA
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -67,11 +68,11 @@ _DISCARDED_OF_PYDANTIC: Final = frozenset(
 )
 
 #: SQLSTATEs that are retried even though their exception class is permanent. A migration or GRANT
-#: can fix some: undefined column, function, schema, table or object; insufficient privilege. A
-#: migration or pooler causes the rest: a stale cached plan; a missing or duplicate prepared
-#: statement. See https://www.postgresql.org/docs/current/errcodes-appendix.html
+#: can fix some: a missing part of the schema; insufficient privilege. A migration or pooler causes
+#: the rest: a stale cached plan; a missing or duplicate prepared statement.
+#: See https://www.postgresql.org/docs/current/errcodes-appendix.html
 _RETRIED_SQLSTATES: Final = frozenset(
-    {"42703", "42883", "3F000", "42P01", "42704", "42501", "0A000", "26000", "42P05"}
+    {*(error.sqlstate for error in MISSING_SCHEMA), "42501", "0A000", "26000", "42P05"}
 )
 
 
@@ -126,6 +127,24 @@ def longest_backoff(base: timedelta, cap: timedelta, failures: int) -> timedelta
     # In seconds, so that it can't overflow.
     seconds = base.total_seconds() * 2 ** min(failures - 1, 29)
     return timedelta(seconds=min(cap.total_seconds(), seconds))
+
+
+def retry_duration(policy: BackoffPolicy | None, max_attempts: int) -> timedelta | None:
+    """Return the average sum of a job's retry delays, or None if a function chooses them."""
+    if callable(policy):
+        return None
+    if not isinstance(policy, Backoff | None):
+        return parse_duration(policy) * (max_attempts - 1)
+    base, cap = backoff_bounds(policy)
+    delays = (longest_backoff(base, cap, failures) for failures in range(1, max_attempts))
+    return sum(delays, timedelta(0)) / 2
+
+
+def backoff_bounds(policy: BackoffPolicy | None) -> tuple[timedelta, timedelta]:
+    """Return the base and cap of an exponential policy, or else those of the settings."""
+    if isinstance(policy, Backoff):
+        return policy.base, policy.cap
+    return get_settings().backoff_base, get_settings().backoff_cap
 
 
 def may_succeed(

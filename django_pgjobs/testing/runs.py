@@ -223,6 +223,9 @@ def _failure(
         case Outcome.RELEASED if isinstance(errors.get(attempt.job.id), StorageUnavailable):
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(outcome, Ending):
+            if outcome.traceback and attempt.job.id in errors:
+                # The handler failed, but an outage or an unapplied migration is to blame.
+                return errors[attempt.job.id]
             # The only other reason for a requeue here is a job that this code can't run.
             return UnknownJob(outcome.error_message)
     return None

@@ -89,6 +89,14 @@ groups:
         annotations:
           summary: No worker can run the jobs of {{ $labels.name }}. Run pgjobs_health.
 
+      - alert: MigrationUnapplied
+        expr: pgjobs_problem{kind="unapplied_migration"}
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: Jobs are waiting for a migration. Run migrate.
+
       - alert: BatchStalled
         expr: pgjobs_problem{kind="stalled_batch"}
         for: 1m

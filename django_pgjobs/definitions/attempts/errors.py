@@ -21,7 +21,7 @@ MAX_MESSAGE: Final = 10_000
 #: Maximum length of a traceback, in characters. The middle of a longer one is cut.
 MAX_TRACEBACK: Final = 50_000
 
-#: Fingerprint of attempts that could not run because the process lacks their code, key or files.
+#: Fingerprint of attempts that could not run for lack of their code, key, files or migration.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
 #: Paths of the frames between a worker and its handler. These vary by pool and by release.

@@ -14,16 +14,23 @@ from typing import Any, Final, NoReturn
 
 from asgiref.sync import sync_to_async
 
-from ...conf import get_settings
 from ...exceptions import AttemptError, InvalidPayload, StepError
 from ...outcomes import Cancel, Retry, Snooze, checked_delay
 from ...parsing import short_repr
+from ...store.migrations import awaited_migration
 from ...store.outages import connection_of, is_unavailable
 from ...store.steps import Step
-from ..attempts.errors import class_path
+from ..attempts.errors import chain_of, class_path
 from ..attempts.timeouts import interruptible, uninterruptible
 from ..registry import registry
-from ..retries import Backoff, BackoffPolicy, chosen_delay, longest_backoff, may_succeed
+from ..retries import (
+    Backoff,
+    BackoffPolicy,
+    backoff_bounds,
+    chosen_delay,
+    longest_backoff,
+    may_succeed,
+)
 from .journal import Journal
 from .values import encode_limited
 
@@ -113,6 +120,10 @@ class Call:
         # It may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):
             raise error
+        may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
+        if may_repeat and awaited_migration(chain_of(error)):
+            # The worker requeues the job, and the step keeps its tries.
+            raise error
         tries = step.retries + 1
         if (delay := self._delay(tries, error)) is None:
             journal.fail(step, error, is_final=self.max_attempts is not None)
@@ -134,9 +145,7 @@ class Call:
             policy = error.delay
         if (delay := chosen_delay(policy, tries, error)) is not None:
             return delay
-        if not isinstance(policy, Backoff):
-            policy = Backoff(base=get_settings().backoff_base, cap=get_settings().backoff_cap)
-        return longest_backoff(policy.base, policy.cap, tries) * random.random()  # noqa: S311
+        return longest_backoff(*backoff_bounds(policy), tries) * random.random()  # noqa: S311
 
 
 async def _complete(record: Awaitable[Step]) -> Step:

@@ -50,7 +50,7 @@ from .job_problems import (
     dead_jobs_problem,
     late_tenant_jobs,
     problems_of_queues,
-    unrunnable_jobs_problem,
+    problems_of_refused_jobs,
 )
 from .lateness import (
     REFUSED_WITHIN,
@@ -170,7 +170,7 @@ class Symptoms:
             ),
             # A schedule comes before its jobs: moving them wouldn't stop it from adding more.
             *map(missing_job_problem, backlog.missing),
-            *map(unrunnable_jobs_problem, self.refused),
+            *problems_of_refused_jobs(self.refused),
             *problems_of_maintenance(self.vitals),
             *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),

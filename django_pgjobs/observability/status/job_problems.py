@@ -11,7 +11,7 @@ from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
 from ...definitions.registry import registry
-from ...exceptions import StorageUnavailable
+from ...exceptions import MigrationPending, StorageUnavailable
 from ...store.monitoring.errors import DeadJobs, RefusedJobs
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.stuck import Failures
@@ -24,6 +24,9 @@ from .problems import Kind, Problem, Subject, counted, describe, key_of
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
+
+#: In a deploy, jobs may wait this long for ``migrate`` before they are a problem.
+_MIGRATE_WITHIN: Final = timedelta(minutes=1)
 
 
 def problems_of_queues(
@@ -235,7 +238,35 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
     return [text, warn_of_work(jobs.error_class)]
 
 
-def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
+def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
+    """Yield a problem for each name whose jobs the workers requeue instead of running them."""
+    for jobs in refused:
+        if not (jobs.error_class or "").endswith(MigrationPending.__name__):
+            yield _unrunnable_jobs(jobs)
+        elif jobs.age > _MIGRATE_WITHIN:
+            yield _unmigrated_jobs(jobs)
+
+
+def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job is waiting for a migration.",
+        "%(jobs)s %(name)s jobs are waiting for a migration.",
+        jobs.jobs,
+    )
+    return describe(
+        text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
+        jobs.reason,
+        _("Run manage.py migrate. The jobs will then continue within ten minutes."),
+        kind=Kind.UNAPPLIED_MIGRATION,
+        key=key_of("job", jobs.job_name),
+        alert_key=Kind.UNAPPLIED_MIGRATION,
+        is_error=True,
+        tenants=jobs.tenants,
+        age=jobs.age,
+    )
+
+
+def _unrunnable_jobs(jobs: RefusedJobs) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job is waiting for a worker that can run it.",
         "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",

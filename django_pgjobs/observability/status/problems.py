@@ -68,6 +68,7 @@ class Kind(StrEnum):
     PAUSED_QUEUE = "paused_queue"
     PAUSED_JOB = "paused_job"
     UNSERVED_QUEUE = "unserved_queue"
+    UNAPPLIED_MIGRATION = "unapplied_migration"
     UNKNOWN_JOB = "unknown_job"
     LONG_RUNNING = "long_running"
     DEAD_JOBS = "dead_jobs"

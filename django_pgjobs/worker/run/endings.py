@@ -19,6 +19,7 @@ from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
     NEEDS_NEWER_CODE,
+    chain_of,
     class_path,
     fingerprint_of,
     message_of,
@@ -32,6 +33,7 @@ from ...exceptions import (
     EncryptionKeyMissing,
     JobInterrupted,
     JobTimeout,
+    MigrationPending,
     NewerPayload,
     PoisonPill,
     ProcessDied,
@@ -40,12 +42,13 @@ from ...exceptions import (
 from ...outcomes import Cancel, Expired, Retry, Snooze, Suspended, suspension_in
 from ...states import EXPIRED, Outcome
 from ...store.finish import Ending
+from ...store.migrations import awaited_migration
 from ..attempts import Attempt
-from .excuses import excused
+from .excuses import excused, may_repeat
 from .reporting import FAILURES, log
 
-#: A job that this process can't run, because it lacks the code, a key or the job's files, is
-#: requeued with a delay that grows by this much with each claim.
+#: A job that this process can't run, because it lacks the code, a key, a migration or the
+#: job's files, is requeued with a delay that grows by this much with each claim.
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
 _MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
@@ -136,7 +139,19 @@ def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -
         traceback=traceback_of(error),
         fingerprint=fingerprint_of(error),
     )
-    return failure if isinstance(error, Retry) else excused(attempt, failure, error)
+    if isinstance(error, Retry):
+        return failure
+    if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
+        return replace(_until_migrated(attempt, migration), traceback=failure.traceback)
+    return excused(attempt, failure, error)
+
+
+def _until_migrated(attempt: Attempt, migration: str) -> Ending:
+    error = MigrationPending(
+        f"A table or column is missing, and the migration {migration} has not been applied."
+    )
+    log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
+    return _postponed(attempt, class_path(error), str(error))
 
 
 def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:

@@ -53,11 +53,16 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
     )
 
 
+def may_repeat(attempt: Attempt, failure: Ending) -> bool:
+    """Return whether a handler that has started and failed may be called again."""
+    return failure.may_retry and attempt.context.max_attempts != 1
+
+
 def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | None:
     outage = next((one for one in chain_of(error) if _is_outage(one, attempt)), None)
     if not attempt.has_begun:
         return "unstarted" if outage or isinstance(error, JobInterrupted) else None
-    if outage is None or not failure.may_retry or attempt.context.max_attempts == 1:
+    if outage is None or not may_repeat(attempt, failure):
         return None
     return "refused" if failed_to_connect(outage) else "interrupted"
 

@@ -1,0 +1,65 @@
+"""Tell whether a handler's query failed because its code was deployed before ``migrate`` ran."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache, lru_cache
+from time import monotonic
+from typing import TYPE_CHECKING, Final
+
+from psycopg import errors
+
+from .connections.sessions import SessionOptions, connect
+from .execute import Executor, run
+from .outages import connection_of
+
+if TYPE_CHECKING:
+    from django.db.migrations import Migration
+
+#: The errors about something that a migration can create.
+MISSING_SCHEMA: Final = (
+    errors.UndefinedColumn,
+    errors.UndefinedFunction,
+    errors.UndefinedObject,
+    errors.UndefinedTable,
+    errors.InvalidSchemaName,
+)
+
+
+def awaited_migration(chain: Iterable[BaseException]) -> str | None:
+    """Return an unapplied migration, as ``app.name``, if that may explain one of the errors."""
+    for error in chain:
+        if isinstance(error.__cause__, MISSING_SCHEMA) and (failed := connection_of(error)):
+            return _find_unapplied(failed.alias, int(monotonic()))
+    return None
+
+
+def list_applied_migrations(connection: Executor) -> set[tuple[str, str]]:
+    """Return the app and name of each migration that the database has recorded."""
+    return set(run(connection, "handlers/list_applied_migrations", {}))
+
+
+@lru_cache(maxsize=16)
+def _find_unapplied(alias: str, _second: int) -> str | None:
+    """Ask the database. A whole backlog fails at once, so an answer serves for its second."""
+    try:
+        # The handler's own connection may be in a failed transaction, or in another thread.
+        with connect(alias, "pgjobs inquiry", SessionOptions(keeps_state=False)) as connection:
+            applied = list_applied_migrations(connection)
+        migrations = _load_migrations()
+    except Exception:
+        # Django may not manage this database, and a migration's import can raise anything.
+        return None
+    for key, migration in migrations.items():
+        if key not in applied and not applied.issuperset(migration.replaces or [key]):
+            return str(migration)
+    return None
+
+
+@cache
+def _load_migrations() -> dict[tuple[str, str], Migration]:
+    # A process that only enqueues shouldn't pay for this import.
+    from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
+
+    nodes = MigrationLoader(None).graph.nodes
+    return {key: migration for key in sorted(nodes) if (migration := nodes[key])}
