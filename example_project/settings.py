@@ -85,10 +85,10 @@ TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES":
 # The intervals are short so that you can watch a crashed worker's jobs recover within seconds.
 # In production, use the defaults.
 PGJOBS = {
+    "DEFAULTS": "0.4",
     "RELEASE": env.str("RELEASE", default=""),
     "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
     "TENANT_NAMES": "example_project.shop.models.merchant_names",
-    "KEEP_LANGUAGE": True,
     # Set this to "parent" if OpenTelemetry is configured, for example by opentelemetry-instrument.
     "TRACING": env.str("SHOP_TRACING", default=None),
     "LEASE_DURATION": timedelta(seconds=6),

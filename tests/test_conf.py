@@ -102,7 +102,7 @@ def test_a_setting_that_is_not_a_dict_is_rejected(value):
 @pytest.mark.parametrize("key", sorted(FIELDS))
 @pytest.mark.parametrize("value", [b"x", True, 1.5j, [1]], ids=repr)
 def test_a_value_of_the_wrong_type_is_rejected(key, value):
-    kind = FIELDS[key].type.removesuffix(" | None").partition("[")[0]
+    kind = FIELDS[key].type.partition(" | ")[0].partition("[")[0]
     if kind == "bool" and value is True:
         value = 2
 

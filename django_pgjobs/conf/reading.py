@@ -43,10 +43,10 @@ def read_settings(
 
 
 def _read(name: str, kind: str, value: Any) -> Any:
-    if kind == "int" and name.endswith("_bytes"):
-        return parsing.parse_size(value)
+    if name == "keep_language":
+        return "jobs" if str(value).lower() == "jobs" else parsing.parse_boolean(value)
     if kind in _READERS:
-        return _READERS[kind](value)
+        return parsing.parse_size(value) if name.endswith("_bytes") else _READERS[kind](value)
     if name == "alert_emails":
         return _split_addresses(_read_list(name, value))
     if kind.startswith("tuple"):

@@ -11,6 +11,7 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 from ..suggestions import suggest
+from .defaults import defaults_of
 from .reading import read_settings
 from .validation import (
     LONGEST_DURATION,
@@ -47,6 +48,8 @@ _HEARTBEAT: Final = _Default(seconds=15)
 class PgJobsSettings:
     """The validated PGJOBS setting. An invalid value raises ``ImproperlyConfigured``."""
 
+    #: Version whose recommended values replace the defaults of other settings.
+    defaults: str | None = None
     #: Alias of the database that holds the job tables.
     database: str = "default"
     #: Additional databases with the job tables, by alias, and which jobs each one gets.
@@ -88,6 +91,8 @@ class PgJobsSettings:
     concurrency: int = 10
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs.
     process_concurrency: int | None = None
+    #: Whether a container's CPU limit, rounded up, caps the default number of processes.
+    follow_cpu_limit: bool = False
     #: Replace a child process after this many jobs. None means no limit.
     process_max_jobs: int | None = None
     #: Replace a child process when it uses this much memory. None means no limit.
@@ -100,8 +105,9 @@ class PgJobsSettings:
     middleware: tuple[str, ...] = ()
     #: Dotted paths of functions that return data to add to each enqueued job's meta.
     meta_processors: tuple[str, ...] = ()
-    #: Whether a job runs in the language that was active when it was enqueued.
-    keep_language: bool = False
+    #: Whether a job runs in the language that was active when it was enqueued. ``"jobs"`` is
+    #: like True, but leaves out Celery tasks.
+    keep_language: bool | str = False
     #: Which attempts store their handler's log output: ``"failed"``, ``"all"`` or ``"none"``.
     keep_logs: str = "failed"
     #: How an attempt's OpenTelemetry span refers to the enqueue span: as its ``"parent"`` or with
@@ -174,6 +180,9 @@ class PgJobsSettings:
     tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
     current_tenant: str | None = None
+    #: Whether a job that specifies no tenant gets that of the job that enqueues it, and a batch's
+    #: callback that of the batch's jobs.
+    inherit_tenant: bool = False
     #: How many days ahead history partitions are created.
     partitions_ahead: int = 7
     #: Whether the maintenance process creates and drops partitions and rebuilds indexes. None
@@ -241,7 +250,8 @@ class PgJobsSettings:
                 raise ImproperlyConfigured(
                     f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
                 )
-        return cls(**read_settings(dataclasses.fields(cls), mapping))
+        given = read_settings(dataclasses.fields(cls), mapping)
+        return cls(**{**defaults_of(given.get("defaults")), **given})
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:

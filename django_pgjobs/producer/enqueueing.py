@@ -33,11 +33,12 @@ from .inserting import insert_jobs
 from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order
-from .options import EnqueueOptions, aware, current_tenant
+from .options import EnqueueOptions, aware
 from .privileges import has_insert_functions
 from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
+from .tenants import default_tenant
 from .unique import enqueue_unique, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
@@ -65,7 +66,7 @@ def new_job(
         payload = encode_payload(
             arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
         )
-    tenant = current_tenant(conf.current_tenant) if options.tenant is None else options.tenant
+    tenant = default_tenant() if options.tenant is None else options.tenant
     # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(
         definition.name,
@@ -84,7 +85,7 @@ def new_job(
         job.expires_at = aware(options.expires)
     job.idempotency_key = options.idempotency_key
     job.group_key = options.group or definition.group_of(payload)
-    job.meta = encode_meta(options, meta, conf)
+    job.meta = encode_meta(options, meta, conf, is_foreign=definition.is_foreign)
     job.batch_id = options.batch
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:

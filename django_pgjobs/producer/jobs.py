@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import (
     TYPE_CHECKING,
@@ -32,6 +32,7 @@ from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
 from .lookup import find_unique
 from .options import EnqueueOptions, EnqueueValues
 from .routing import on_common_shard
+from .tenants import with_tenant_of
 from .unique import as_callback
 
 P = ParamSpec("P")
@@ -46,6 +47,7 @@ class PreparedJob:
     """A validated job that ``prepare`` returns, for ``enqueue_many`` or ``enqueue_batch``."""
 
     row: NewJob
+    names_tenant: bool = field(default=False, repr=False, compare=False)
 
     def __hash__(self) -> int:
         return hash((self.row.job_name, self.row.tenant_id, self.row.payload))
@@ -73,7 +75,8 @@ class JobRequest(Generic[P]):
             InvalidPayload: the arguments don't match the handler, or cannot be stored.
         """
         arguments = self.definition.bind(args, kwargs)
-        return PreparedJob(new_job(self.definition, self.options, arguments))
+        row = new_job(self.definition, self.options, arguments)
+        return PreparedJob(row, self.options.tenant is not None)
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue a job in the transaction that is open on its database or shard.
@@ -219,7 +222,7 @@ def enqueue_batch(
         )
     rows = [_row_of(prepared) for prepared in jobs]
     callbacks = [
-        (_row_of(prepared), wants)
+        (_callback_row(prepared, rows), wants)
         for prepared, wants in ((on_success, "success"), (on_failure, "failure"), (always, "end"))
         if prepared is not None
     ]
@@ -255,6 +258,11 @@ def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
         f"The arguments of {name} must be a dict with the names of parameters as keys, "
         f"not {describe_invalid_arguments(arguments)}."
     )
+
+
+def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
+    row = _row_of(prepared)
+    return row if prepared.names_tenant else with_tenant_of(members, row)
 
 
 def _row_of(prepared: PreparedJob) -> NewJob:

@@ -15,7 +15,8 @@ from ..shards import ask_for
 from ..store.enqueue import NewJob
 from ..store.keys import find_by_key
 from .enqueued import EnqueuedJob, get_job
-from .options import EnqueueOptions, current_tenant
+from .options import EnqueueOptions
+from .tenants import default_tenant
 
 
 def find_unique(
@@ -24,7 +25,7 @@ def find_unique(
     """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
     key, tenant = options.idempotency_key or _key_of(definition, arguments), options.tenant
     if tenant is None:
-        tenant = current_tenant(get_settings().current_tenant)
+        tenant = default_tenant()
 
     def find() -> EnqueuedJob | None:
         for name in definition.names:

@@ -21,7 +21,7 @@ _ANCESTORS_AT_MOST: Final = 20
 
 
 def encode_meta(
-    options: EnqueueOptions, own: Mapping[str, Any], conf: PgJobsSettings
+    options: EnqueueOptions, own: Mapping[str, Any], conf: PgJobsSettings, *, is_foreign: bool
 ) -> str | None:
     """Return a new job's meta, or None if it is empty. ``own`` holds the package's own entries.
 
@@ -32,7 +32,8 @@ def encode_meta(
         own = {**own, TRACE_KEY: headers}
     if (parent := running_job()) is not None and (workflows := _workflows_of(parent)):
         own = {**own, "workflows": workflows}
-    if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
+    keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
+    if not (own or options.tags or options.meta or conf.meta_processors or keeps_language):
         # The common case.
         return None
     meta = dict(own)
@@ -42,7 +43,7 @@ def encode_meta(
         data = _collect(options, conf)
         if data:
             meta["data"] = _encodable(data, conf.max_payload_bytes)
-    if conf.keep_language and (language := current_language()) is not None:
+    if keeps_language and (language := current_language()) is not None:
         meta["language"] = language
     return encode(meta) if meta else None
 

@@ -13,7 +13,7 @@ from ..exceptions import EnqueueError
 from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
 from .enqueued import EnqueuedJob
-from .options import current_tenant
+from .tenants import default_tenant
 from .transactions import check_transactions, has_transaction
 
 
@@ -69,7 +69,7 @@ def _route(jobs: Sequence[NewJob]) -> dict[str, list[int]]:
 
 def _shard_of_caller() -> str:
     """Return the shard for an empty batch: the one on which the caller can add jobs to it."""
-    home = shard_for(tenant=current_tenant(get_settings().current_tenant))
+    home = shard_for(tenant=default_tenant())
     # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
     first, *others = get_shards()
     candidates = [*sorted(others, key=lambda alias: alias != home), first]

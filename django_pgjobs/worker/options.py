@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -10,6 +9,7 @@ from typing import Final
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
+from .cpus import available_cpus
 from .extensions import find_extension
 from .pools.pool import pools_wanted
 
@@ -74,7 +74,7 @@ class WorkerOptions:
             ASYNC: self.async_concurrency,
             PROCESSES: self.process_concurrency
             or self.settings.process_concurrency
-            or available_cpus(),
+            or available_cpus(follows_limit=self.settings.follow_cpu_limit),
         }
 
 
@@ -95,10 +95,3 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     wanted = pools_wanted(registry, options.pool)
     own = _OWN + options.settings.listen + maintains
     return own + sum(users[pool] for pool in wanted)
-
-
-def available_cpus() -> int:
-    """Return how many CPUs this process may use."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1

@@ -31,7 +31,7 @@ logger = logging.getLogger(__name__)
 CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(seconds=10))
 
 
-@job(queue="email", max_attempts=5, timeout=timedelta(seconds=30))
+@job(queue="email", timeout=timedelta(seconds=30))
 def send_receipt(context: JobContext, *, order_id: int) -> None:
     """Email a receipt. If the mail server rejects it, the job fails and is retried."""
     order = Order.objects.select_related("customer", "merchant").get(pk=order_id)
@@ -72,7 +72,7 @@ async def count_sold(jobs: list[ChunkedJob]) -> None:
     await Product.objects.filter(pk__in=products).aupdate(sold=Coalesce(sold, 0))
 
 
-@job(queue="email", max_attempts=5)
+@job(queue="email")
 def ask_for_review(*, order_id: int) -> None:
     """Email a customer to ask for a review."""
     order = Order.objects.select_related("customer", "merchant").get(pk=order_id)
@@ -93,7 +93,7 @@ def track_parcel(*, order_id: int) -> None:
         raise Snooze(timedelta(minutes=15))
 
 
-@job(max_attempts=5)
+@job
 def refund_order(context: JobContext, *, order_id: int) -> str:
     """Ask the merchant to approve a refund, wait up to three days, and pay it as store credit."""
     order = Order.objects.select_related("customer", "merchant", "refund").get(pk=order_id)
@@ -160,7 +160,7 @@ def import_products(*, merchant_id: int, lines: list[dict[str, str]]) -> list[st
     return errors
 
 
-@job(queue="email", max_attempts=5)
+@job(queue="email")
 def mail_summary(context: JobContext, *, import_id: int) -> None:
     """Email a summary of an import after all of its jobs have finished."""
     done = Import.objects.select_related("merchant").get(pk=import_id)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import pytest
 from django.db import connection
 from django.db.models import F
 
-from django_pgjobs import operations
+from django_pgjobs import Backoff, operations
 from django_pgjobs.admin import CompletedJobAdmin
 from django_pgjobs.admin.job_names import figures
 from django_pgjobs.admin.job_names.figures import Figures
@@ -55,6 +56,25 @@ def measure(**counts):
 def age(**time):
     shift = timedelta(**time)
     JobPeriod.objects.update(period=F("period") - shift, first_seen=F("first_seen") - shift)
+
+
+@pytest.mark.parametrize(
+    ("options", "shown"),
+    [
+        ({}, ["7 h"]),
+        ({"max_attempts": 4, "backoff": "5m"}, ["15 min"]),
+        ({"max_attempts": 3, "backoff": Backoff(base="10m", cap="12m")}, ["11 min"]),
+        ({"max_attempts": 1}, []),
+        ({"backoff": lambda attempt, error: 1}, []),
+    ],
+)
+def test_the_page_says_how_long_retries_last(viewer, settings, declare, options, shown):
+    settings.PGJOBS = {"DEFAULTS": "0.4"}
+
+    @declare(name="retried", **options)
+    def retried(): ...
+
+    assert re.findall("<dd>about (.*?)<", viewer.get(path("name", "retried")).text) == shown
 
 
 def test_the_last_day_is_summed_by_name_and_by_release(viewer, settings):

@@ -255,6 +255,18 @@ def test_checks_can_be_skipped_and_the_output_is_text(connection):
         call_command("pgjobs_doctor", "--skip", "tables")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("version", [None, "0.4"])
+def test_the_newest_defaults_are_recommended_without_failing(connection, settings, version):
+    settings.PGJOBS = {"DEFAULTS": version}
+    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
+    out = io.StringIO()
+
+    call_command("pgjobs_doctor", "--skip=autovacuum,timeouts,connections", stdout=out)
+
+    assert ('"DEFAULTS": "0.4"' in out.getvalue()) == (version is None)
+
+
 @pytest.fixture
 def operator(connection, monkeypatch):
     """Run commands as a role with the permissions of ``pgjobs_roles --admin``; return its name."""

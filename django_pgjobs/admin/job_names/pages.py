@@ -18,6 +18,7 @@ from ...administration.access.tenants import tenants_of
 from ...conf import get_connection, get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
+from ...definitions.retries import retry_duration
 from ...models import ActiveJob, CompletedJob
 from ...states import FINAL, JobStatus
 from ...store.pauses import JobPauseState, read_job_pauses
@@ -130,6 +131,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         parents=[(_("Job names"), admin_url(request, "activejob", "names"))],
         definition=registry.find(name),
         default_queue=get_settings().default_queue,
+        **_retries(name),
         pause=pause,
         paused_at=pause and now - pause.paused_for,
         paused_until=pause and pause.resumes_in is not None and now + pause.resumes_in,
@@ -166,6 +168,14 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
         sees_history=history is not None,
         sees_all=sees_all,
     )
+
+
+def _retries(name: str) -> dict[str, Any]:
+    definition = registry.find(name)
+    if definition is None or definition.is_foreign:
+        return {}
+    attempts = definition.max_attempts or get_settings().default_max_attempts
+    return {"attempts": attempts, "retry_duration": retry_duration(definition.backoff, attempts)}
 
 
 def _buttons(request: HttpRequest, name: str, *, is_paused: bool) -> Iterator[tuple[str, str]]:

@@ -24,7 +24,8 @@ from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
 from ...producer.enqueueing import enqueue_one, new_job
-from ...producer.options import EnqueueOptions, current_tenant
+from ...producer.options import EnqueueOptions
+from ...producer.tenants import default_tenant
 from ...shards import shard_for
 from ...store.celery_tasks import find_sent_task
 from ...store.enqueue import NewJob
@@ -93,7 +94,7 @@ class Outgoing:
             queue=self.queue,
             at=self.eta,
             priority=self.options.job_priority(self.priority),
-            tenant=_choose_tenant() if tenant is None else tenant,
+            tenant=default_tenant(always_inherits=True) if tenant is None else tenant,
         )
         meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
         if stamps := stamps_of(headers):
@@ -208,12 +209,6 @@ def _is_in_transaction() -> bool:
     in_use = [connections[alias] for alias in {*get_shards(), "default"}]
     is_open = any(map(is_in_transaction, in_use))
     return is_open and not any(map(is_in_test, in_use))
-
-
-def _choose_tenant() -> int:
-    """Return the current tenant, or else the running job's: a chain can't name its tenant."""
-    running = running_job()
-    return current_tenant(get_settings().current_tenant) or (running.tenant_id if running else 0)
 
 
 def _not_here(*, envelope: str, body: str) -> None:

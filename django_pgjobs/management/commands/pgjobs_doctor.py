@@ -12,6 +12,7 @@ import psycopg
 from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
+from ...conf.defaults import NEWEST
 from ...maintenance.inspector import count_days_ahead
 from ...observability.database.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.database.findings import Check, Finding
@@ -31,6 +32,11 @@ from ..shard_command import ShardCommand
 #: Exit codes.
 FINDINGS: Final = 1
 NOT_EXAMINED: Final = 2
+
+_USE_NEWEST_DEFAULTS: Final = (
+    f'Add "DEFAULTS": "{NEWEST}" to PGJOBS for the recommended settings, such as retries that '
+    "last hours instead of seconds. The settings reference lists what it changes."
+)
 
 
 class Command(ShardCommand):
@@ -55,10 +61,14 @@ class Command(ShardCommand):
             hint = suggest(min(unknown), [check.id for check in checks])
             raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)
         checks = [check for check in checks if check.id not in options["skip"]]
+        # Not findings, because a healthy site's exit code must stay 0 after an upgrade.
+        tips = [] if get_settings().defaults == NEWEST else [_USE_NEWEST_DEFAULTS]
         if options["json"]:
-            self.stdout.write(json.dumps(as_dict(checks), indent=2))
+            self.stdout.write(json.dumps(as_dict(checks) | {"tips": tips}, indent=2))
         else:
             self._print(checks)
+            for tip in tips:
+                self.stdout.write(f"{self.style.WARNING('tip ')} {tip}")
         if any(check.findings for check in checks):
             sys.exit(FINDINGS)
 

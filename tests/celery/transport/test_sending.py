@@ -16,6 +16,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import ProgrammingError, connections, transaction
 from django.db.transaction import TransactionManagementError
 from django.test.utils import _TestState
+from django.utils import translation
 from kombu import Connection, Consumer, Queue
 from kombu.common import Broadcast
 
@@ -82,6 +83,16 @@ class TestMessages:
         sender.using(tenant=7).enqueue()
 
         assert [run.job.tenant_id for run in run_jobs()] == [7, 7]
+
+    @pytest.mark.parametrize(("more", "language"), [({}, None), ({"KEEP_LANGUAGE": True}, "de")])
+    def test_the_recommended_defaults_leave_a_task_alone(self, settings, more, language):
+        settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "DEFAULTS": "0.4", **more}
+        with translation.override("de"):
+            tasks.add.delay(1, "two")
+
+        (run,) = run_jobs(raise_errors=False)
+
+        assert (run.job.status, run.job.meta.get("language")) == ("dead", language)
 
     def test_celery_worker_is_refused(self, app):
         with app.connection() as broker, pytest.raises(ImproperlyConfigured, match="celery"):

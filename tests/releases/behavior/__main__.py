@@ -1,4 +1,4 @@
-"""Run a release's own tests on today's package; fail unless ``exceptions.toml`` lists a failure."""
+"""Run a release's own tests on today's package; allow only the failures that are listed."""
 
 from __future__ import annotations
 

@@ -30,7 +30,9 @@ def exceptions_of(release):
     """Return the reason for each of the release's tests that is expected to fail."""
     listed = _LISTED.get(str(release), {})
     return {
-        test: f"{kind}: {reason}" for kind in KINDS for test, reason in listed.get(kind, {}).items()
+        test: f"{kind}: {reason}"
+        for kind in KINDS
+        for test, reason in listed.get(kind, {}).items()
     }
 
 

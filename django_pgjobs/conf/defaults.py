@@ -1,0 +1,37 @@
+"""Versioned defaults: the values that ``PGJOBS["DEFAULTS"]`` gives to other settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+from ..parsing import short_repr
+
+#: A released entry never changes: better values go into a new one.
+_VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
+    "0.4": {
+        "default_max_attempts": 25,
+        "backoff_cap": timedelta(hours=1),
+        "inherit_tenant": True,
+        "keep_logs": "all",
+        "keep_language": "jobs",
+        "follow_cpu_limit": True,
+    },
+}
+
+NEWEST: Final = list(_VERSIONS)[-1]
+
+
+def defaults_of(version: object) -> Mapping[str, Any]:
+    """Return a version's values by field name, or raise ``ImproperlyConfigured``."""
+    if version is None:
+        return {}
+    if not (isinstance(version, str) and version in _VERSIONS):
+        raise ImproperlyConfigured(
+            f"PGJOBS['DEFAULTS'] must be the string {' or '.join(map(repr, _VERSIONS))}, "
+            f"not {short_repr(version)}."
+        )
+    return _VERSIONS[version]

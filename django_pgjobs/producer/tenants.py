@@ -1,0 +1,60 @@
+"""Choose the tenant of a job whose enqueue names none."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+
+from ..conf import get_settings
+from ..definitions.arguments.encryption import (
+    decrypt_arguments,
+    encrypt_arguments,
+    encrypted_names,
+)
+from ..definitions.arguments.files import files_of, read_files, write_files
+from ..definitions.arguments.payloads import encode
+from ..definitions.attempts.context import running_job
+from ..exceptions import PayloadNotStored, StorageUnavailable
+from ..store.enqueue import NewJob
+from .options import current_tenant
+
+
+def default_tenant(*, always_inherits: bool = False) -> int:
+    """Return the current tenant, or else the running job's if that is inherited, or else 0.
+
+    A Celery task ``always_inherits``, because a chain can't name its tenant.
+    """
+    conf = get_settings()
+    if tenant := current_tenant(conf.current_tenant):
+        return tenant
+    parent = running_job() if always_inherits or conf.inherit_tenant else None
+    return 0 if parent is None else parent.tenant_id
+
+
+def with_tenant_of(members: Sequence[NewJob], callback: NewJob) -> NewJob:
+    """Give a batch's callback the tenant that all members have, if tenants are inherited.
+
+    Raises:
+        PayloadNotStored: the storage for large arguments failed.
+    """
+    if not get_settings().inherit_tenant:
+        return callback
+    tenants = {member.tenant_id for member in members}
+    if len(tenants) != 1 or (tenant := tenants.pop()) in {0, callback.tenant_id}:
+        return callback
+    try:
+        return replace(callback, tenant_id=tenant, payload=_payload_for(tenant, callback))
+    except StorageUnavailable as error:
+        raise PayloadNotStored(f"The batch was not enqueued. {error}") from error
+
+
+def _payload_for(tenant: int, job: NewJob) -> str:
+    """Encrypt a job's secret arguments again, because their ciphertext names the tenant."""
+    stored = json.loads(job.payload)
+    arguments = read_files(stored)
+    if not (names := encrypted_names(arguments)):
+        return job.payload
+    arguments = decrypt_arguments(arguments, job_name=job.job_name, tenant_id=job.tenant_id)
+    arguments = encrypt_arguments(arguments, names, job_name=job.job_name, tenant_id=tenant)
+    return encode(write_files(arguments, files_of(stored)))
