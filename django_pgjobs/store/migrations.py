@@ -35,7 +35,7 @@ def awaited_migration(chain: Iterable[BaseException]) -> str | None:
 
 
 def list_applied_migrations(connection: Executor) -> set[tuple[str, str]]:
-    """Return the app and name of each migration that the database has recorded."""
+    """Return the app and name of each. See sql/handlers/list_applied_migrations.sql."""
     return set(run(connection, "handlers/list_applied_migrations", {}))
 
 
