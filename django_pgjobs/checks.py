@@ -17,11 +17,13 @@ from django.utils.module_loading import import_string
 
 from .celery.moving.checks import list_problems as list_celery_problems
 from .conf import find_function, get_settings, get_shards
+from .conf.strays import find_stray_settings
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
 from .definitions.discovery import has_cron_in_tasks_modules
 from .definitions.registry import registry
 from .definitions.schedules.mistakes import find_mistakes
+from .producer.wrappers import is_wrapped
 from .shards import on_shard
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
@@ -63,6 +65,37 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     if any(problem.is_serious() for problem in problems):
         return problems
     return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
+
+
+@register()
+def check_stray_settings(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of settings that were meant for PGJOBS, such as PGJOBS_CONCURRENCY."""
+    return [
+        Warning(
+            f"django-pgjobs ignores the setting {name}.",
+            hint=f"Its settings are the keys of one dict. Write PGJOBS = {{{key!r}: …}}.",
+            id="pgjobs.W006",
+        )
+        for name, key in find_stray_settings()
+    ]
+
+
+@register()
+def check_decorators(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of a decorator above ``@job``, which workers don't call."""
+    return [
+        Warning(
+            "A decorator above @job applies to direct calls, but not when a worker runs the job.",
+            hint="Move it below @job. Instead of transaction.atomic, use @job(atomic=True).",
+            obj=f"Job {definition.name!r}",
+            id="pgjobs.W007",
+        )
+        # Without a schedule, the mistake shows at the first enqueue, so it isn't worth an import.
+        for definition in (
+            registry if has_cron_in_tasks_modules() else registry.peek_definitions()
+        )
+        if is_wrapped(definition)
+    ]
 
 
 @register()

@@ -140,6 +140,10 @@ class Registry:
         """Like ``schedules``, but never import anything."""
         return list(self._schedules.values())
 
+    def peek_definitions(self) -> list[JobDefinition]:
+        """Like iterating, but never import anything."""
+        return self._declared()
+
     def _check_breaker(self, definition: JobDefinition) -> None:
         breaker = definition.breaker
         if breaker is None:
