@@ -5,11 +5,16 @@ They are control flow, not errors, so they do not derive from ``PgJobsError``.
 
 from __future__ import annotations
 
+import logging
+from contextlib import suppress
 from datetime import timedelta
 from decimal import Decimal
+from typing import Any, Final, cast
 
 from .conf import LONGEST_DURATION
 from .parsing import Duration, parse_duration, short_repr
+
+logger = logging.getLogger("django_pgjobs")
 
 
 class Retry(Exception):
@@ -18,16 +23,32 @@ class Retry(Exception):
     The attempt counts toward ``max_attempts``. If it was the last one, the job is dead.
 
     Args:
-        reason: recorded as the attempt's error message.
+        reason: recorded as the attempt's error message. A timedelta is taken as the delay.
         delay: a timedelta, seconds or text, at most 36,525 days. Defaults to the job's backoff.
     """
 
     #: A class attribute, for subclasses that do not call super().__init__().
     delay: timedelta | None = None
 
-    def __init__(self, reason: str = "", *, delay: Duration | None = None) -> None:
+    def __init__(self, reason: str | timedelta = "", *, delay: Duration | None = None) -> None:
         super().__init__(reason)
+        if delay is None and isinstance(reason, timedelta):
+            delay = min(max(reason, timedelta(0)), LONGEST_DURATION)
+        elif delay is None and type(self) is Retry:
+            _warn_if_duration(reason)
         self.delay = checked_delay(delay) if delay is not None else None
+
+
+def _warn_if_duration(reason: Duration) -> None:
+    # It can't be taken as the delay, because it may be a status code or an id.
+    with suppress(TypeError, ValueError):
+        checked_delay(reason)
+        logger.warning(
+            "Retry(%r) sets the reason, so the job's backoff applies. For a delay, write "
+            "Retry(delay=%r).",
+            reason,
+            reason,
+        )
 
 
 class Snooze(Exception):
@@ -62,6 +83,27 @@ class Suspended(BaseException):
         super().__init__(step, delay)
         self.step = step
         self.delay = delay
+
+
+_CHOICES: Final = (Retry, Snooze, Cancel)
+
+
+def returned_outcome(result: Any) -> Exception | None:
+    """Return the exception to raise if ``result`` is a Retry, Snooze or Cancel, or their class."""
+    # Not isinstance(), which would evaluate a lazy object.
+    if issubclass(type(result), type) and issubclass(result, _CHOICES):
+        try:
+            result = result()
+        except TypeError as error:
+            # As for "raise Snooze", which lacks its delay.
+            return error
+    return cast(Exception, result) if issubclass(type(result), _CHOICES) else None
+
+
+def raise_if_outcome(result: Any) -> None:
+    """Raise a Retry, Snooze or Cancel that was returned instead."""
+    if result is not None and (outcome := returned_outcome(result)) is not None:
+        raise outcome
 
 
 def suspension_in(error: BaseException | None) -> Suspended | None:

@@ -22,6 +22,7 @@ from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.errors import class_path, traceback_of
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
+from ..outcomes import raise_if_outcome
 from ..states import FINAL
 from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
@@ -159,6 +160,7 @@ def _keep(context: JobContext, value: Any) -> Any:
     Raises:
         TypeError, InvalidPayload: The value can't be stored, which fails the task.
     """
+    raise_if_outcome(value)
     try:
         value = as_json(value)
         encode_result(value, max_bytes=get_settings().max_payload_bytes)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from ...exceptions import StepError
+from ...outcomes import returned_outcome
 from .context import JobContext
 
 
@@ -36,7 +37,7 @@ class ChunkedJob(JobContext):
 
     def complete(self, result: Any = None) -> None:
         """Complete this job with ``result``, regardless of what happens to the others."""
-        self._outcome = Completion(result)
+        self._outcome = returned_outcome(result) or Completion(result)
 
     def end(self, error: BaseException) -> None:
         """Finish this job as if its handler had raised ``error``. The others are not affected.

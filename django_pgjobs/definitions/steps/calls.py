@@ -15,7 +15,7 @@ from typing import Any, Final, NoReturn
 from asgiref.sync import sync_to_async
 
 from ...exceptions import AttemptError, InvalidPayload, StepError
-from ...outcomes import Cancel, Retry, Snooze, checked_delay
+from ...outcomes import Cancel, Retry, Snooze, checked_delay, raise_if_outcome
 from ...parsing import short_repr
 from ...store.migrations import awaited_migration
 from ...store.outages import connection_of, is_unavailable
@@ -167,6 +167,7 @@ def _check_function(name: str, function: object) -> None:
 
 
 def _encode(name: str, value: Any) -> str:
+    raise_if_outcome(value)
     if isawaitable(value):
         _discard(value)
         raise StepError(

@@ -24,7 +24,7 @@ from ...definitions.attempts.middleware import GetResult
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import NewerPayload, StorageUnavailable, UnknownJob
-from ...outcomes import Cancel
+from ...outcomes import Cancel, raise_if_outcome, returned_outcome
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
@@ -92,7 +92,9 @@ class Phases:
 
         Raises:
             StepError: The handler has swallowed the suspension of a wait.
+            Retry, Snooze, Cancel: A middleware has returned it.
         """
+        raise_if_outcome(result)
         if (journal := attempt.context._journal) is not None:
             journal.check_not_suspended()
         job = attempt.job
@@ -240,6 +242,7 @@ class Chunk:
         """
         self._execution.run_time.note(duration)
         self._attempts[0].is_out_of_memory = isinstance(error, MemoryError)
+        error = returned_outcome(result) if error is None else error
         call_outcome = Completion(result) if error is None else error
         ends = []
         for attempt in self._attempts:
