@@ -13,6 +13,12 @@ from django.core.serializers.json import DjangoJSONEncoder
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"
 
 
+class _Encoder(DjangoJSONEncoder):
+    def default(self, o: Any) -> Any:
+        # Sorted, because the order of a set differs between processes.
+        return sorted(o, key=self.encode) if isinstance(o, set | frozenset) else super().default(o)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
     """An event to deliver to a target.
@@ -58,6 +64,4 @@ class Event:
         }
         if self.key is None or self.key == "":
             del attributes["subject"]
-        return json.dumps(
-            attributes, cls=DjangoJSONEncoder, ensure_ascii=False, separators=(",", ":")
-        )
+        return json.dumps(attributes, cls=_Encoder, ensure_ascii=False, separators=(",", ":"))

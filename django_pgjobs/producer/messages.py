@@ -55,7 +55,7 @@ def write_message(job_id: int, name: str, text: str, key: str | None = None) -> 
     owner, is_secret = Owner(job_id, job.tenant_id), is_encrypted(job.job_name)
 
     def insert(stored_name: str) -> bool | None:
-        payload = owner.seal(stored_name, text) if is_secret else text
+        payload = owner.seal(stored_name, text, encrypts=is_secret)
         return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
 
     # The first message takes the plain name, for which it competes with the timeout of its wait.

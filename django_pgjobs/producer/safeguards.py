@@ -9,6 +9,7 @@ from typing import Final
 
 from ..conf import get_settings
 from ..definitions.arguments.encryption import encrypt_arguments
+from ..definitions.arguments.old_workers import guard_payload
 from ..definitions.arguments.payloads import encode
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.arguments.secret_values import find_secret
@@ -26,11 +27,13 @@ _ADVICE: Final = (
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
     """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
+    The result has the guard of ``old_workers`` if it needs one.
+
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
         ImproperlyConfigured: there is no key to encrypt with.
     """
-    conf = get_settings()
+    conf, plain = get_settings(), payload
     if definition.encrypt or (conf.encrypt and definition.encrypt is None):
         arguments = json.loads(payload)
         names = names_to_encrypt(definition, arguments, by_default=conf.encrypt)
@@ -42,7 +45,7 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
     if conf.secrets != "allow" and (name := find_secret(payload)) is not None:
         advice = f"{_ADVICE}, or encrypt the argument: @job(encrypt=…)."
         _report_secret(f"The argument {name!r} of {definition.name} {advice}", name)
-    return payload
+    return guard_payload(payload, plain)
 
 
 def safeguard_meta(meta: str, job_name: str) -> None:

@@ -570,7 +570,7 @@ MISTAKES = {
     "nul in a name": (InvalidPayload, lambda: collect.enqueue(**{"\x00": 1})),
     "surrogate": (InvalidPayload, lambda: echo.enqueue("\ud800")),
     "not a number": (InvalidPayload, lambda: echo.enqueue(math.nan)),
-    "set": (InvalidPayload, lambda: echo.enqueue({1})),
+    "bytes": (InvalidPayload, lambda: echo.enqueue(b"x")),
     "nesting": (InvalidPayload, lambda: echo.enqueue(nested(20_000))),
     "circle": (InvalidPayload, lambda: echo.enqueue(circular())),
     "size": (PayloadTooLarge, lambda: echo.enqueue("x" * 65_536)),

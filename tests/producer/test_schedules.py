@@ -80,7 +80,7 @@ def test_two_schedules_need_two_names():
         ({"name": ""}, "name .* 255 .*''"),
         ({"name": "x" * 256}, "name .* 255 .*'xxx"),
         ({"arguments": {"knd": "short"}}, "'shop.report'.*'knd'.*'kind'"),
-        ({"arguments": {"kind": {1, 2}}}, r"'shop.report'.* kind .*\bset\b"),
+        ({"arguments": {"kind": b"x"}}, r"'shop.report'.* kind .*\bbytes\b"),
         ({"arguments": ["short"]}, "'shop.report'.* arguments .*dict.*list"),
         ({"catch_up": "all"}, "catch_up .*skip, catch_up, collapse.*'all'"),
         ({"catch_up_limit": 0}, r"catch_up_limit .* 1000\b.* 0\b"),

@@ -344,14 +344,14 @@ def test_an_unknown_job_is_requeued_with_a_growing_delay(run):
 @pytest.mark.parametrize(
     ("result", "reason"),
     [
-        ({1, 2}, r"\bset\b"),
+        (b"x", r"\bbytes\b"),
         ({"a": float("nan")}, r"\['a'\].* nan"),
         ("\x00", "NUL"),
         ("\ud800", "surrogate"),
         ("x" * 2000, "2,?002 .* 1,?000"),
         (object(), r"\bobject\b"),
     ],
-    ids=["set", "nan", "NUL", "surrogate", "too long", "object"],
+    ids=["bytes", "nan", "NUL", "surrogate", "too long", "object"],
 )
 def test_an_unstorable_result_stores_the_reason_and_still_succeeds(run, result, reason, caplog):
     def handler():

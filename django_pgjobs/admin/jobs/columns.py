@@ -19,6 +19,7 @@ from ...celery.display import summarize
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
 from ...definitions.arguments.files import files_of
+from ...definitions.arguments.old_workers import unguard_payload
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
@@ -61,6 +62,7 @@ def preview(payload: Any) -> str:
     """
     if not isinstance(payload, dict):
         return "…" if payload is None else str(payload)[:_PREVIEW]
+    payload = unguard_payload(payload)
     hidden = encrypted_names(payload) | files_of(payload).keys()
     try:
         shown = decode_stored(

@@ -21,7 +21,7 @@ from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
-from ...definitions.arguments.typed_text import text_of
+from ...definitions.arguments.typed_text import display
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
@@ -351,7 +351,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
             "files": list(files.items()),
         }
     return context | {
-        "arguments": [(name, text_of(value)) for name, value in arguments.items()],
+        "arguments": [(name, display(value)) for name, value in arguments.items()],
         "files": list(files.items()),
         "code": None
         if files
@@ -372,6 +372,6 @@ def _text_of(result: Any) -> str | None:
     if result is None:
         return None
     try:
-        return text_of(decode_stored(result))
+        return display(decode_stored(result))
     except UndecodablePayload:
         return str(result)

@@ -19,6 +19,7 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ...celery.messages import TASK_ID
+from ...definitions.arguments.codec import ARRAY_TAGS, INT_KEYS
 from ...definitions.arguments.payloads import stored_forms
 from ...models import CompletedJob, JobAttempt
 from ...parsing import ParseError, parse_date, parse_datetime, parse_time
@@ -168,10 +169,26 @@ class Time:
 
 def _has_value(names: Sequence[str], text: str) -> Q:
     """Return the condition that a value under ``names``, or anywhere, is what ``text`` means."""
-    path = ".".join(["$", *map(json.dumps, names)]) if names else "strict $.**"
     values, starts = _values(text), list(_instants(text))
-    query = f"{path} ? ({' || '.join(dict.fromkeys(_tests(values, starts, path)))})"
-    return has_task_argument(names, values, starts) | Q(
+    found = has_task_argument(names, values, starts)
+    for path in _paths(names):
+        tests = " || ".join(dict.fromkeys(_tests(values, starts, path)))
+        if names:
+            tests += "".join(f' || exists(@."{tag}" ? ({tests}))' for tag in ARRAY_TAGS)
+        found |= _matches(f"{path} ? ({tests})")
+    return found
+
+
+def _paths(names: Sequence[str]) -> list[str]:
+    """Return the SQL/JSON paths that ``names`` may mean. A number may be an integer key."""
+    if not names:
+        return ["strict $.**"]
+    tagged = [key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])]
+    return sorted({".".join(["$", *map(json.dumps, keys)]) for keys in (names, tagged)})
+
+
+def _matches(query: str) -> Q:
+    return Q(
         Func(
             F("payload"),
             Value(query),

@@ -14,7 +14,8 @@ from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...definitions.arguments.typed_text import text_of
+from ...definitions.arguments.typed_text import display
+from ...definitions.steps.failures import MAX_DETAIL_BYTES
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
@@ -27,6 +28,9 @@ from .actions import REDRIVE_FROM, SEND, StepAction
 
 #: A job can have a thousand large values. Read those up to this size, and show their beginnings.
 _BYTES_READ: Final = 10_000
+
+#: Only the message of an error is shown, but it is stored with its details.
+_ERROR_BYTES_READ: Final = 2 * MAX_DETAIL_BYTES
 _CHARACTERS_SHOWN: Final = 300
 
 _MESSAGES_SHOWN: Final = 100
@@ -82,7 +86,8 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
     steps = (
         steps_with_status(job.pk).defer("result", "error").alias(value=Coalesce("error", "result"))
     )
-    for step in steps.annotate(stored=_stored("value", shows=shows)):
+    limit = Case(When(error=None, then=_BYTES_READ), default=_ERROR_BYTES_READ)
+    for step in steps.annotate(stored=_stored("value", shows=shows, limit=limit)):
         state, color = _STATES[step.status]
         kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
         value = _text_of(job, step.name, step.stored, is_error=step.status == "failed")
@@ -120,12 +125,12 @@ def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
     )
 
 
-def _stored(column: str, *, shows: bool) -> Any:
+def _stored(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
     """Select a value: null without the permission, and empty if it is too large."""
     if not shows:
         return Value(None, TextField())
     size = Func(column, function="octet_length", output_field=IntegerField())
-    is_large = When(GreaterThan(size, _BYTES_READ), then=Value(""))
+    is_large = When(GreaterThan(size, limit), then=Value(""))
     return Case(is_large, default=F(column), output_field=TextField())
 
 
@@ -141,4 +146,4 @@ def _text_of(job: BaseJob, name: str, stored: str | None, *, is_error: bool = Fa
         return str(error)
     if is_error:
         return shorten(f"{short_class(value['classes'][0])}: {value['message']}")
-    return "" if value is None else Truncator(text_of(value)).chars(_CHARACTERS_SHOWN)
+    return "" if value is None else Truncator(display(value)).chars(_CHARACTERS_SHOWN)

@@ -126,8 +126,9 @@ class Search:
             for tag in spell_uuids(person.tag) if person.tag and is_job else ():
                 conditions |= Q(meta__tags__contains=[tag])
         for name, value in self.arguments:
-            conditions |= Q(payload__contains={name: value.stored})
-            conditions |= Q(payload__contains={_TASK_KWARGS: {name: value.stored}})
+            for stored in value.stored:
+                conditions |= Q(payload__contains={name: stored})
+                conditions |= Q(payload__contains={_TASK_KWARGS: {name: stored}})
         for text in self.texts:
             conditions |= Q(_text__icontains=text)
             for part in (JobAttempt, JobCursor, JobStep, JobMessage) if is_job else ():

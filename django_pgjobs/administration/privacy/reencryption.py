@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -19,6 +18,7 @@ from ...definitions.arguments.encryption import (
     ordered_payload,
 )
 from ...definitions.arguments.files import files_of, read_remaining_files, write_files
+from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.arguments.payloads import encode, is_erased
 from ...definitions.arguments.protection import names_to_encrypt
 from ...definitions.registry import registry
@@ -168,7 +168,7 @@ def _encrypted_value(row: Any, stored: str) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
     if stored == FAILED:
         return None
-    value = {row.name: json.loads(stored)}
+    value = {row.name: unguard_value(stored)}
     if not (needs_new_key(value) if encrypted_names(value) else is_encrypted(row.job_name)):
         return None
     owner = Owner(row.job_id, row.tenant_id)
@@ -200,7 +200,7 @@ def _encrypted(row: ActiveJob | CompletedJob | CronSchedule, done: _Pass) -> dic
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     stored = ordered_payload(row)
-    payload, lost = read_remaining_files(stored)
+    payload, lost = read_remaining_files(unguard_payload(stored))
     done.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
     names = encrypted_names(payload)
     definition = registry.load(row.job_name)

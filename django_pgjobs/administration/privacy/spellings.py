@@ -11,6 +11,7 @@ from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID
 
+from ...definitions.arguments.codec import ARRAY_TAGS, split_tag
 from ...definitions.arguments.payloads import decode_stored, encode_value
 from ...exceptions import UndecodablePayload
 from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
@@ -28,11 +29,14 @@ class Spellings:
     """A value to search for, given as text or with its type.
 
     Attributes:
-        stored: the value as it is stored if an argument has the same type and spelling.
+        stored: the ways in which an argument with the same spelling may be stored.
     """
 
     def __init__(self, value: Any) -> None:
-        self.stored = json.loads(encode_value(value, "value"))
+        self.stored = [json.loads(encode_value(value, "value"))]
+        if isinstance(value, list | tuple | set | frozenset):
+            _, items = split_tag(self.stored[0])
+            self.stored = [items, *({tag: items} for tag in ARRAY_TAGS)]
         self._keys = {_key_of(value), _key_of(str(value))}
         if isinstance(value, str):
             self._keys.update(map(_key_of, _read(value)))
@@ -92,6 +96,14 @@ def _key_of(value: Any) -> tuple[str, Any]:
             return "datetime", parse_datetime(value).timestamp()
     if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
         return "number", parse_decimal(value)
-    if isinstance(value, list | dict):
-        return "json", json.dumps(value, sort_keys=True, default=str)
+    if isinstance(value, list | dict | tuple | set | frozenset):
+        return "json", json.dumps(_as_json(value), sort_keys=True, default=str)
     return "other", value
+
+
+def _as_json(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {str(key): _as_json(item) for key, item in value.items()}
+    if isinstance(value, set | frozenset):
+        return sorted(map(_as_json, value), key=lambda item: (len(str(item)), str(item)))
+    return list(map(_as_json, value)) if isinstance(value, list | tuple) else value

@@ -73,7 +73,7 @@ def _is_importable(definition: JobDefinition) -> bool:
 
 
 def _imports_of(value: Any) -> set[str]:
-    if isinstance(value, list | dict):
+    if isinstance(value, list | dict | tuple | set | frozenset):
         parts = value.values() if isinstance(value, dict) else value
         return {line for part in parts for line in _imports_of(part)}
     return {line for kind, line in _IMPORTS.items() if isinstance(value, kind)}

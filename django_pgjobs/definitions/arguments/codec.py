@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import json
+import re
+from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -29,10 +31,19 @@ _FOLD: Final = "[fold=1]"
 
 UNKEPT: Final = "$unkept"
 
+TUPLE: Final = "$tuple"
+SET: Final = "$set"
+FROZENSET: Final = "$frozenset"
+INT_KEYS: Final = "$intkeys"
+
+#: The tags whose content is an array of items.
+ARRAY_TAGS: Final = (TUPLE, SET, FROZENSET)
+COLLECTION_TAGS: Final = (*ARRAY_TAGS, INT_KEYS)
+
+#: In a dict with integer keys, a string key that matches this gets one more apostrophe.
+_NUMERIC: Final = re.compile("'*-?[0-9]+")
+
 _HINTS: Final[dict[type, str]] = {
-    tuple: "Pass a list instead.",
-    set: "Pass a sorted list instead.",
-    frozenset: "Pass a sorted list instead.",
     bytes: "Pass a string instead, such as base64.",
 }
 
@@ -71,29 +82,68 @@ def _encode_float(value: float, path: Path) -> Any:
     return {"$float": text} if "e+" in text or text == "-0.0" else value
 
 
-def _encode_list(value: list[Any], path: Path) -> list[Any]:
+def _encode_list(value: Iterable[Any], path: Path) -> list[Any]:
     _check_depth(path)
     return [to_json(item, (*path, index)) for index, item in enumerate(value)]
 
 
+def _encode_tuple(value: tuple[Any, ...], path: Path) -> dict[str, Any]:
+    if type(value) is not tuple:
+        # As a plain tuple, it would fail only when the handler reads a field.
+        problem = f"is a {type(value).__name__}, whose field names would be lost."
+        raise _invalid(path, f"{problem} Pass tuple(…), or a dict such as ._asdict().")
+    return {TUPLE: _encode_list(value, path)}
+
+
+def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
+    members = _encode_list(value, path)
+    try:
+        set(from_json(members))
+    except TypeError:
+        raise _invalid(path, "has a member that would arrive as a list or a dict.") from None
+    # The order of a set differs between processes.
+    return sorted(members, key=lambda one: (0, one) if type(one) is int else (1, json.dumps(one)))
+
+
 def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
     _check_depth(path)
-    encoded = {}
+    encoded: dict[Any, Any] = {}
+    has_int_keys = False
     for key, item in value.items():
         name = key if type(key) is str else _plain_key(key, path)
-        encoded[checked_text(name, (*path, name))] = to_json(item, (*path, name))
+        if isinstance(name, str):
+            checked_text(name, (*path, name))
+        else:
+            has_int_keys = True
+        encoded[name] = to_json(item, (*path, name))
     if len(encoded) < len(value):
         raise _invalid(path, "has two keys with the same text, so one value would be lost.")
+    if has_int_keys:
+        return {INT_KEYS: {_write_key(name): item for name, item in encoded.items()}}
     if len(encoded) == 1 and next(iter(encoded)).startswith("$"):
         return {"$dict": encoded}
     return encoded
 
 
-def _plain_key(key: Any, path: Path) -> str:
+def _plain_key(key: Any, path: Path) -> str | int:
+    if isinstance(key, int) and not isinstance(key, bool):
+        return int(to_json(key, path))
     text = to_json(key, path) if isinstance(key, str | Promise) else None
     if not isinstance(text, str):
-        raise _invalid(path, f"has a key of type {type(key).__name__}; keys must be strings.")
+        raise _invalid(
+            path, f"has a key of type {type(key).__name__}; keys must be strings or integers."
+        )
     return str.__str__(text)
+
+
+def _write_key(key: str | int) -> str:
+    return f"'{key}" if isinstance(key, str) and _NUMERIC.fullmatch(key) else str(key)
+
+
+def _read_key(text: str) -> str | int:
+    if not _NUMERIC.fullmatch(text):
+        return text
+    return text[1:] if text.startswith("'") else int(text)
 
 
 def _encode_lazy_text(value: Any, path: Path) -> str:
@@ -149,6 +199,9 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
     float: _encode_float,
     list: _encode_list,
     dict: _encode_dict,
+    tuple: _encode_tuple,
+    set: lambda value, path: {SET: _encode_members(value, path)},
+    frozenset: lambda value, path: {FROZENSET: _encode_members(value, path)},
     # Before date, of which it is a subclass.
     datetime: _encode_datetime,
     date: lambda value, path: {"$date": date.isoformat(value)},
@@ -217,6 +270,22 @@ def from_json(value: Any) -> Any:
     return {key: from_json(item) for key, item in value.items()}
 
 
+def split_tag(encoded: Any) -> tuple[str | None, Any]:
+    """Return the tag and the content of an encoded value, or None and the value itself."""
+    if type(encoded) is dict and len(encoded) == 1:
+        ((key, content),) = encoded.items()
+        if key.startswith("$"):
+            return key, content
+    return None, encoded
+
+
+def _decode_items(items: Any) -> list[Any]:
+    # Typed JSON such as MongoDB's {"$set": {…}} must not be taken for a set.
+    if type(items) is not list:
+        raise TypeError
+    return [from_json(item) for item in items]
+
+
 def _decode_datetime(text: str) -> datetime:
     if text.endswith(_FOLD):
         return datetime.fromisoformat(text.removesuffix(_FOLD)).replace(fold=1)
@@ -244,5 +313,9 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     "$decimal": Decimal,
     "$uuid": UUID,
     "$dict": lambda items: {key: from_json(item) for key, item in items.items()},
+    TUPLE: lambda items: tuple(_decode_items(items)),
+    SET: lambda items: set(_decode_items(items)),
+    FROZENSET: lambda items: frozenset(_decode_items(items)),
+    INT_KEYS: lambda items: {_read_key(key): from_json(item) for key, item in items.items()},
     UNKEPT: lambda reason: None,
 }

@@ -24,6 +24,7 @@ from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..registry import registry
 from .dict_order import order_in, restore_order
 from .files import FILE_MARK, files_of, read_files
+from .old_workers import unguard_payload
 from .payloads import decode_payload, decode_stored, encode
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def decrypt_arguments(
         return arguments
     return {
         name: _decrypt(value, name, job_name, tenant_id) if _is_encrypted(value) else value
-        for name, value in arguments.items()
+        for name, value in unguard_payload(arguments).items()
     }
 
 
@@ -151,13 +152,18 @@ def upcast_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, A
 def needs_new_key(arguments: Mapping[str, Any]) -> bool:
     """Return whether any argument is encrypted with a key other than the first."""
     first = next(iter(_fernets(get_settings().encryption_keys)), None)
-    stored = [value[_ENCRYPTED] for value in arguments.values() if _is_encrypted(value)]
+    stored = [arguments[name][_ENCRYPTED] for name in encrypted_names(arguments)]
     return any(_parts(one)[0] != first for one in stored)
 
 
 def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
     """Return the names of the arguments that are encrypted."""
-    return {name for name, value in arguments.items() if _is_encrypted(value)}
+    return {name for name, value in unguard_payload(arguments).items() if _is_encrypted(value)}
+
+
+def has_encrypted(payload: str) -> bool:
+    """Return whether a JSON payload contains a token."""
+    return MARK in payload and '"gAAAA' in payload
 
 
 def new_key() -> str:

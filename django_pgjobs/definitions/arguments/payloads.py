@@ -1,7 +1,7 @@
 """Lossless JSON encoding of job arguments and results.
 
-The supported types are str, int, float, bool, None, list, dict with str keys, datetime, date,
-time, timedelta, Decimal and UUID. JSON cannot represent the last six, so each is stored as an
+JSON represents str, int, float, bool, None, list, and dict with str keys. A tuple, set, frozenset,
+dict with int keys, datetime, date, time, timedelta, Decimal or UUID is stored as an
 object with a single key that starts with ``$``, such as ``{"$decimal": "12.50"}``. A caller's
 dict that has the same shape is wrapped as ``{"$dict": …}``.
 
@@ -27,8 +27,8 @@ from ...parsing import short_repr
 from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, to_json
 from .dict_order import restore_order
 
-_CONTAINERS: Final = (list, dict)
-_SIZED: Final = (str, list, dict)
+_CONTAINERS: Final = (list, dict, tuple, set, frozenset)
+_SIZED: Final = (str, *_CONTAINERS)
 
 #: A value that is this many bytes above the size limit is rejected without being encoded.
 _FAR_TOO_LARGE: Final = 256 * 1024

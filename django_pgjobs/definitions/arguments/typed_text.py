@@ -27,6 +27,7 @@ from ... import parsing
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
+from .old_workers import needs_guard
 from .payloads import decode_stored, encode_value
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
@@ -60,6 +61,12 @@ def text_of(value: Any) -> str:
     if isinstance(value, Decimal | UUID | timedelta):
         return str(value)
     return json.dumps(json.loads(encode_value(value, "value")), ensure_ascii=False)
+
+
+def display(value: Any) -> str:
+    """Like ``text_of``, for reading only: tuples, sets and integer keys appear as in Python."""
+    text = text_of(value)
+    return repr(value) if not isinstance(value, str) and needs_guard(text) else text
 
 
 def read_argument(function: Callable[..., Any], name: str, text: str, current: Any = None) -> Any:
@@ -165,9 +172,9 @@ def _read_as(value: Any, annotation: Any) -> Any:
     member = members[-1] if members else None
     if kind in _LISTS:
         items = _split(value, member) if isinstance(value, str) else value
-        if not isinstance(items, list):
+        if not isinstance(items, list | tuple | set | frozenset):
             raise _mismatch(value, "list")
-        return [_convert(item, member) for item in items]
+        return type(items)(_convert(item, member) for item in items)
     items = _decode(value) if isinstance(value, str) else value
     if not isinstance(items, dict):
         raise _mismatch(value, "dict")
@@ -177,7 +184,7 @@ def _read_as(value: Any, annotation: Any) -> Any:
 def _split(text: str, member: Any) -> Any:
     """Read a JSON list, or items with commas where a comma cannot be part of an item."""
     has_thousands = member is int and re.search(r"(?<!\d)\d\d?,\d{3}(?!\d)", text)
-    if text.lstrip().startswith("[") or member not in (str, int, UUID) or has_thousands:
+    if text.lstrip().startswith(("[", '{"$')) or member not in (str, int, UUID) or has_thousands:
         return _decode(text)
     return parsing.parse_list(text, spaces=member is not str)
 

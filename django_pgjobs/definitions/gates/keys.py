@@ -13,6 +13,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...exceptions import InvalidPayload, UndecodablePayload
+from ..arguments.codec import FROZENSET, SET, TUPLE, split_tag
 from ..arguments.payloads import decode_stored, encode_value
 
 #: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
@@ -53,7 +54,26 @@ def canonical(encoded: Any) -> Any:
             return canonical(float(value))
         case datetime() if value.tzinfo and datetime.min.year < value.year < datetime.max.year:
             return value.astimezone(UTC).isoformat()
-    return encoded
+    return encoded if value is None else _with_canonical_sets(encoded)
+
+
+def _with_canonical_sets(encoded: Any) -> Any:
+    """Normalize the sets at any depth. Changing anything else would change existing keys."""
+    tag, content = split_tag(encoded)
+    if tag in {SET, FROZENSET}:
+        return {SET: sorted(map(_canonical_member, content), key=_ENCODER.encode)}
+    if isinstance(content, list):
+        content = [_with_canonical_sets(item) for item in content]
+    elif isinstance(content, dict):
+        content = {key: _with_canonical_sets(item) for key, item in content.items()}
+    return {tag: content} if tag else content
+
+
+def _canonical_member(encoded: Any) -> Any:
+    tag, content = split_tag(encoded)
+    if tag == TUPLE:
+        return [_canonical_member(item) for item in content]
+    return int(encoded) if isinstance(encoded, bool) else canonical(encoded)
 
 
 def decoded(encoded: Any) -> Any:

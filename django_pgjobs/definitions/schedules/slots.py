@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from ...store.schedules import Firing
 from ..arguments.dict_order import KEY_ORDER, order_of
 from ..arguments.encryption import encrypted_names
+from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
 from .declaration import Schedule
@@ -101,8 +102,9 @@ def _declared_order(
         return None
     encrypted = {name: stored[name] for name in encrypted_names(stored)}
     for schedule in schedules:
+        declared = guard_payload(schedule.payload, schedule.payload)
         # Tenants may use the same name, and the row may be from another version of the code.
-        if (arguments := json.loads(schedule.payload) | encrypted) == stored:
+        if (arguments := json.loads(declared) | encrypted) == stored:
             return order_of(encode(arguments), has_kwargs=definition.parameters is None)
     return None
 

@@ -1,112 +1,277 @@
 """The stored form of a step's exception, from which a replay raises an equivalent one.
 
-A stored name only selects among the exception classes that are already loaded. Nothing is
-imported or unpickled, and the class's own constructor is not called.
+``args`` and ``attributes`` hold plain values, in the form that every release reads. ``details``
+has better versions of the others, as trees of ``[kind, *parts]``. If one can't be written or read,
+a replay gets the plain version.
+
+A stored name only selects among the classes that are already loaded. It is never imported, nothing
+is unpickled, and the exception's own constructor is not called.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from enum import Enum
+from functools import cached_property, partial
 from inspect import getmembers_static, isbuiltin, ismemberdescriptor
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
-from ...exceptions import InvalidPayload, StepError
-from ..arguments.payloads import decode_value
+from django.core.exceptions import ValidationError
+from django.utils.datastructures import MultiValueDict
+
+from ...exceptions import AttemptError, InvalidPayload, StepError
+from ..arguments.codec import from_json, to_json
+from ..arguments.old_workers import needs_guard
+from ..arguments.payloads import decode_value, encode
 from ..attempts.errors import message_of
+from .error_objects import (
+    FORMS,
+    PYDANTIC_ERROR,
+    build_pydantic_error,
+    message_with_params,
+    pydantic_parts,
+    recover_messages,
+)
+from .unrecorded import Unrecorded, numbers_of, redact
 from .values import encode_limited
 
-#: How deep causes and nested groups are recorded.
+#: How deep causes and nested errors are recorded.
 _MAX_DEPTH: Final = 5
 
+#: The approximate size limit for the details of one failure.
+MAX_DETAIL_BYTES: Final = 1024 * 1024
 
-class _Unrecorded:
-    """Replaces an object that can't be stored. Using it fails, instead of changing the path."""
+_COLLECTIONS: Final = {kind.__name__: kind for kind in (list, tuple, set, frozenset, dict)}
 
-    def __init__(self, numbers: dict[str, int]) -> None:
-        vars(self).update(numbers)
+_FORM_NAMES: Final = {form.path: name for name, form in FORMS.items()}
 
-    def _refuse(self, *_args: object) -> NoReturn:
-        raise StepError(
-            "This part of a step's exception could not be recorded. Examine it inside the step, "
-            "and return or raise plain values."
-        )
-
-    __getattr__ = __getitem__ = __iter__ = __bool__ = __eq__ = __hash__ = _refuse
+#: The key in ``details`` for the contents of a pydantic error, which are not attributes.
+_LINES: Final = "errors"
 
 
-def describe(error: BaseException, depth: int = _MAX_DEPTH) -> dict[str, Any]:
-    """Return an exception as JSON data."""
-    # Such as OSError.errno, which is not in vars().
-    slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
-    state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
-    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
-    return {
-        "classes": [_path(kind) for kind in type(error).__mro__ if kind.__module__ != __name__],
-        "message": message_of(error),
-        "args": [_pack(value) for value in error.args],
-        "attributes": {name: _pack(value) for name, value in (state | vars(error)).items()},
-        "members": [describe(member, depth - 1) for member in members],
-        "cause": describe(error.__cause__, depth - 1) if error.__cause__ and depth > 0 else None,
-    }
+def describe(error: BaseException, room: int = MAX_DETAIL_BYTES) -> dict[str, Any]:
+    """Return an exception as JSON data, with about ``room`` bytes of details at most."""
+    writer = _Writer(message_of(error), room)
+    return writer.describe(error, _MAX_DEPTH) | {"is_partial": writer.is_partial}
 
 
 def rebuild(stored: dict[str, Any]) -> BaseException:
     """Reverse ``describe``. A class that isn't loaded is replaced by its nearest base."""
+    return _Reader().rebuild(stored)
+
+
+class _Writer:
+    def __init__(self, message: str, room: int) -> None:
+        self._message, self._room = message, room
+        self.is_partial = False
+
+    def describe(self, error: BaseException, depth: int) -> dict[str, Any]:
+        message, state = message_of(error), _state_of(error)
+        members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+        stored: dict[str, Any] = {
+            "classes": [_path(one) for one in type(error).__mro__ if one.__module__ != __name__],
+            "message": message,
+            "args": [_plain(value) for value in error.args],
+            "attributes": {name: _plain(value) for name, value in state.items()},
+        }
+        self._room -= len(encode(stored))
+        details = {}
+        for name, read in _details_of(error, state, stored).items():
+            with _optional():
+                details[name] = self._pack(read(), error, depth)
+            self.is_partial |= name not in details
+        cause = error.__cause__ if depth > 0 else None
+        return stored | {
+            "details": details,
+            "members": [self.describe(member, depth - 1) for member in members],
+            "cause": None if cause is None else self.describe(cause, depth - 1),
+        }
+
+    def _pack(self, value: Any, owner: BaseException, depth: int) -> list[Any]:
+        self._room -= 10
+        if self._room < 0:
+            raise OverflowError
+        if value is owner:
+            return ["self"]
+        if issubclass(type(value), BaseException) and depth > 0:
+            return ["error", self.describe(value, depth - 1)]
+        if (found := _take_apart(value, self._message)) is not None:
+            return [found[0], *(self._pack(part, owner, depth) for part in found[1])]
+        with suppress(InvalidPayload):
+            packed = _pack_single(value)
+            if (size := len(encode(packed).encode())) < self._room:
+                self._room -= size
+                return packed
+        self.is_partial = True
+        return ["unrecorded", numbers_of(value)]
+
+
+def _state_of(error: BaseException) -> dict[str, Any]:
+    # Such as OSError.errno, which is not in vars().
+    slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
+    state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
+    return state | vars(error)
+
+
+def _plain(value: Any) -> str | dict[str, int]:
+    with suppress(InvalidPayload):
+        if not needs_guard(text := encode_limited(value, "value")):
+            return text
+    return numbers_of(value)
+
+
+def _details_of(
+    error: BaseException, state: dict[str, Any], stored: dict[str, Any]
+) -> dict[str, Callable[[], Any]]:
+    """Return a function for each value that its plain form may not reproduce."""
+
+    def read(value: Any, plain: object) -> Any:
+        return value if isinstance(plain, str) else redact(value)
+
+    def is_exact(value: Any, plain: object) -> bool:
+        return isinstance(plain, str) and type(value) in {str, int, float, bool, type(None)}
+
+    details: dict[str, Callable[[], Any]] = {
+        name: partial(read, state[name], plain)
+        for name, plain in stored["attributes"].items()
+        if not is_exact(state[name], plain)
+    }
+    if isinstance(error, ValidationError) and state.get("params") is not None:
+        details["message"] = partial(message_with_params, error)
+    if PYDANTIC_ERROR in stored["classes"]:
+        details[_LINES] = partial(pydantic_parts, error, stored["message"])
+    if isinstance(error, BaseExceptionGroup):
+        details.pop("exceptions", None)
+    elif not all(map(is_exact, error.args, stored["args"])):
+        details["args"] = lambda: tuple(map(read, error.args, stored["args"]))
+    return details
+
+
+def _take_apart(value: Any, message: str) -> tuple[str, Any] | None:
+    """Return the kind and the parts of a composite value."""
+    kind = type(value)
+    for base in kind.__mro__:
+        if name := _FORM_NAMES.get(_path(base)):
+            return name, FORMS[name].parts(value, message)
+    if issubclass(kind, Enum):
+        return "enum", [_path(kind), value.value]
+    if issubclass(kind, dict) and not issubclass(kind, MultiValueDict):
+        return "dict", value.items()
+    if issubclass(kind, list):
+        return "list", value
+    return (kind.__name__, value) if kind in _COLLECTIONS.values() else None
+
+
+def _pack_single(value: Any) -> list[Any]:
+    if type(value) is not bytes:
+        return ["value", to_json(value, ("value",))]
+    # As text, so that an erasure can search it.
+    try:
+        return ["bytes", value.decode(), "utf-8"]
+    except UnicodeDecodeError:
+        return ["bytes", value.decode("latin-1"), "latin-1"]
+
+
+class _Reader:
+    @cached_property
+    def _errors(self) -> dict[str, list[type]]:
+        return _loaded(BaseException)
+
+    def rebuild(self, stored: dict[str, Any]) -> BaseException:
+        loaded = self._errors
+        # A function that defines a class makes several with one name. The handler may catch any.
+        kind, *twins = next(loaded[path] for path in stored["classes"] if path in loaded)[::-1]
+        try:
+            error = self._instantiate(kind, stored)
+        except TypeError as problem:
+            raise StepError(
+                f"A step's {_path(kind)} can't be raised again. Catch it inside the step."
+            ) from problem
+        if twins or message_of(error) != stored["message"]:
+            body = {"__str__": lambda _: stored["message"], "__module__": __name__}
+            # Some classes of extension modules are final.
+            with suppress(TypeError):
+                error = self._instantiate(type(kind.__name__, (kind, *twins), body), stored)
+        return error
+
+    def _instantiate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
+        state = {name: _read_plain(value) for name, value in stored["attributes"].items()}
+        state["args"] = tuple(map(_read_plain, stored["args"]))
+        state["__cause__"] = stored["cause"] and self.rebuild(stored["cause"])
+        details, error = dict(stored.get("details", {})), None
+        if PYDANTIC_ERROR in stored["classes"] and "details" in stored:
+            with _optional():
+                error = build_pydantic_error(kind, *self._unpack(details.pop(_LINES), None))
+            if error is None:
+                # Otherwise it would claim to have no errors.
+                state |= dict.fromkeys(["errors", "error_count", "json"], Unrecorded())
+        if error is None:
+            error = self._allocate(kind, stored)
+        for name, packed in details.items():
+            with _optional():
+                state[name] = self._unpack(packed, error)
+        for name, value in state.items():
+            with suppress(AttributeError, TypeError):
+                BaseException.__setattr__(error, name, value)
+        if isinstance(error, ValidationError):
+            recover_messages(error, stored["message"])
+        return error
+
+    def _allocate(self, kind: Any, stored: dict[str, Any]) -> BaseException:
+        native = kind
+        while not isbuiltin(native.__new__):
+            native = native.__base__
+        try:
+            error: BaseException = native.__new__(kind)
+        except TypeError:
+            members = list(map(self.rebuild, stored["members"]))
+            error = native.__new__(kind, stored["message"], members)
+        return error
+
+    def _unpack(self, packed: list[Any], owner: BaseException | None) -> Any:
+        kind, *parts = packed
+        singles: dict[str, Callable[..., Any]] = {
+            "self": lambda: owner,
+            "error": self.rebuild,
+            "value": from_json,
+            "bytes": str.encode,
+            "unrecorded": Unrecorded,
+        }
+        if kind in singles:
+            return singles[kind](*parts)
+        parts = [self._unpack(part, owner) for part in parts]
+        if kind == "enum":
+            return _loaded(Enum)[parts[0]][-1](parts[1])
+        return FORMS[kind].build(*parts) if kind in FORMS else _COLLECTIONS[kind](parts)
+
+
+def _read_plain(value: str | dict[str, int]) -> Any:
+    return decode_value(value) if isinstance(value, str) else Unrecorded(value)
+
+
+@contextmanager
+def _optional() -> Iterator[None]:
+    """Skip a detail that fails: the code of its class may raise anything, or have changed."""
+    try:
+        yield
+    except Exception as error:
+        # Such as the job's timeout.
+        if isinstance(error, AttemptError) and not isinstance(error, StepError):
+            raise
+
+
+def _loaded(base: type) -> dict[str, list[type]]:
     loaded: dict[str, list[type]] = {}
-    for one in dict.fromkeys(_subclasses(BaseException)):
+    for one in dict.fromkeys(_subclasses(base)):
         loaded.setdefault(_path(one), []).append(one)
-    # A function that defines a class makes several with one name. The handler may catch any.
-    kind, *twins = next(loaded[path] for path in stored["classes"] if path in loaded)[::-1]
-    try:
-        error = _instantiate(kind, stored)
-    except TypeError as problem:
-        raise StepError(
-            f"A step's {_path(kind)} can't be raised again. Catch it inside the step."
-        ) from problem
-    if twins or message_of(error) != stored["message"]:
-        body = {"__str__": lambda _: stored["message"], "__module__": __name__}
-        # Some classes of extension modules are final.
-        with suppress(TypeError):
-            error = _instantiate(type(kind.__name__, (kind, *twins), body), stored)
-    return error
+    return loaded
 
 
-def _instantiate(kind: Any, stored: dict[str, Any]) -> BaseException:
-    native = kind
-    while not isbuiltin(native.__new__):
-        native = native.__base__
-    try:
-        error: BaseException = native.__new__(kind)
-    except TypeError:
-        error = native.__new__(kind, stored["message"], list(map(rebuild, stored["members"])))
-    state = {name: _unpack(value) for name, value in stored["attributes"].items()}
-    state["args"] = tuple(map(_unpack, stored["args"]))
-    state["__cause__"] = stored["cause"] and rebuild(stored["cause"])
-    for name, value in state.items():
-        with suppress(AttributeError, TypeError):
-            BaseException.__setattr__(error, name, value)
-    return error
-
-
-def _pack(value: Any) -> str | dict[str, int]:
-    if type(value) is _Unrecorded:
-        return vars(value)
-    try:
-        return encode_limited(value, "value")
-    except InvalidPayload:
-        # Enough for response.status_code. The object's text may contain credentials.
-        fields = getattr(value, "__dict__", {})
-        return {name: item for name, item in fields.items() if isinstance(item, int)}
-
-
-def _unpack(value: str | dict[str, int]) -> Any:
-    return decode_value(value) if isinstance(value, str) else _Unrecorded(value)
-
-
-def _subclasses(kind: type[BaseException]) -> Iterator[type[BaseException]]:
+def _subclasses(kind: type) -> Iterator[type]:
     yield kind
-    for subclass in type.__subclasses__(kind):
+    subclasses: list[type] = type.__subclasses__(kind)
+    for subclass in subclasses:
         yield from _subclasses(subclass)
 
 

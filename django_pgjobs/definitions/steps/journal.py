@@ -156,6 +156,10 @@ class Journal(Records):
         self._failures[step.name] = _Failure(step, error, is_final)
         raise error
 
+    def last_failure(self) -> BaseException | None:
+        """Return the latest failure that the handler has got, and has not gone past."""
+        return next((one.error for one in reversed(self._unrecorded())), None)
+
     def is_late(self) -> bool:
         """Return whether the job has timed out."""
         return has_timed_out(self.context)
@@ -185,6 +189,7 @@ class Journal(Records):
                     one.has_reached_handler = False
         else:
             self._go_past(failures)
+            self._replay_early()
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
         final = set(map(id, raised))
         if error is not None and not (is_interrupted or isinstance(error, Retry)):
@@ -265,6 +270,12 @@ class Journal(Records):
         for one in self._failures.values():
             if not (one.has_reached_handler or one.step.result):
                 self.save_failure(one.step, one.error, is_held=True, is_final=one.is_final)
+
+    def _replay_early(self) -> None:
+        """Find out now, not after the wait, whether the handler needs what wasn't recorded."""
+        # A wait keeps its deadline, but a step would lose its backoff.
+        if self._has_partial_failure and self._suspension and not self._has_paused_step:
+            self._suspension.delay = timedelta(0)
 
     def _go_past(self, failures: list[_Failure]) -> None:
         for one in failures:

@@ -22,8 +22,8 @@ from ...store.steps import Step, read_steps, reset_attempts, save_step
 from ..arguments.payloads import encode
 from ..attempts.persistence import outlast_outage
 from ..attempts.transactions import HandlerTransaction
-from .failures import describe
-from .values import Owner, is_encrypted
+from .failures import MAX_DETAIL_BYTES, describe
+from .values import FAILED, Owner, is_encrypted
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
@@ -33,6 +33,9 @@ T = TypeVar("T")
 #: Tries to update a job whose row is locked (by a heartbeat, say), and the seconds between them.
 _TRIES: Final = 20
 _PAUSE: Final = 0.01
+
+#: Failures get details until the steps take this much, which leaves the rest for results.
+_DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
 
 
 class Records:
@@ -52,7 +55,7 @@ class Records:
         # A first claim has nothing to read.
         self._is_current = context.claims == 1
         self._last_position = self._size = self._unfinished = 0
-        self._cancel_requested = False
+        self._cancel_requested = self._has_partial_failure = False
         self._suspension: Suspended | None = None
 
     @property
@@ -98,7 +101,11 @@ class Records:
 
     def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
         """Store a step's error. A replay raises it only if the step's result is FAILED."""
-        self.write(replace(step, error=self._seal(step, encode(describe(error) | notes))))
+        is_replayed = step.result == FAILED or "is_held" in notes
+        has_room = is_replayed and self._size < _DETAILS_UNTIL_BYTES
+        stored = describe(error, MAX_DETAIL_BYTES if has_room else 0)
+        self.write(replace(step, error=self._seal(step, encode(stored | notes))))
+        self._has_partial_failure |= step.result == FAILED and stored["is_partial"]
 
     def write(self, step: Step) -> None:
         """Store a step as it is. Without a result, a replay runs it again."""
@@ -150,7 +157,7 @@ class Records:
         self._is_current = True
 
     def _seal(self, step: Step, text: str) -> str:
-        return self._owner.seal(step.name, text) if is_encrypted(self.context.name) else text
+        return self._owner.seal(step.name, text, encrypts=is_encrypted(self.context.name))
 
     def _save(self, step: Step, started: float | None) -> None:
         connection = self.connection

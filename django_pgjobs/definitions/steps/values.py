@@ -9,6 +9,7 @@ from typing import Any, Final
 from ...conf import get_settings
 from ...parsing import short_repr
 from ..arguments.encryption import MARK, decrypt_arguments, encrypt_arguments
+from ..arguments.old_workers import guard_value, unguard_value
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..registry import registry
 from ..validation import MAX_NAME_BYTES, is_text
@@ -25,10 +26,12 @@ class Owner:
     job_id: int
     tenant_id: int
 
-    def seal(self, name: str, text: str) -> str:
-        """Encrypt an encoded value with the first key."""
+    def seal(self, name: str, text: str, *, encrypts: bool = True) -> str:
+        """Return an encoded value as it is stored. It is encrypted with the first key."""
+        if not encrypts:
+            return guard_value(text, text)
         sealed = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
-        return json.dumps(sealed[name])
+        return guard_value(json.dumps(sealed[name]), text)
 
     def unseal(self, name: str, stored: str) -> Any:
         """Return a stored value as parsed JSON, decrypted if necessary.
@@ -36,7 +39,7 @@ class Owner:
         Raises:
             EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
         """
-        value = None if stored == FAILED else json.loads(stored)
+        value = None if stored == FAILED else unguard_value(stored)
         return decrypt_arguments({name: value}, **self._binding)[name] if MARK in stored else value
 
     def read(self, name: str, stored: str) -> Any:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from argparse import ArgumentParser
 from typing import Any
 
@@ -11,6 +10,7 @@ from django.core.management.base import CommandError
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments
 from ...celery.messages import read_call, task_id_of
+from ...definitions.arguments.old_workers import unguard_value
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -122,7 +122,11 @@ def _facts_of_steps(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     # Like the payload, an encrypted result stays encrypted.
     steps = [
         step
-        | {"result": None if step["status"] == "failed" else json.loads(step["result"] or "null")}
+        | {
+            "result": None
+            if step["status"] == "failed"
+            else unguard_value(step["result"] or "null")
+        }
         for step in steps_with_status(job.pk).values(*names)
     ]
     return {"wait": wait and describe_wait(wait), "steps": steps}

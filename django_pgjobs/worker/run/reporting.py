@@ -21,7 +21,7 @@ from django.dispatch import Signal
 
 from ... import signals
 from ...conf import get_settings
-from ...definitions.arguments.encryption import MARK
+from ...definitions.arguments.encryption import has_encrypted
 from ...definitions.attempts.context import JobContext, mark_cancelled
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
@@ -109,7 +109,7 @@ def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContext
 def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
     encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
     # The payload may be encrypted although this code no longer asks for that.
-    is_private = bool(encrypts) or any(MARK in one.job.payload for one in attempt.together)
+    is_private = bool(encrypts) or any(has_encrypted(one.job.payload) for one in attempt.together)
     contexts = [one.context for one in attempt.together]
     stack = ExitStack()
     with errors_logged(_SENTRY_FAILED):

@@ -1,0 +1,62 @@
+"""Make the workers of 0.3 requeue a job with tuples, sets or integer keys, which they can't read.
+
+An unknown type tag is a permanent error to them, but they requeue a job whose encryption key they
+lack. So such values are stored with a *guard*, which looks like a value that is encrypted with a
+key that nobody has. Its key id, which they log, says what to do.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Final
+
+from .codec import COLLECTION_TAGS, split_tag
+from .payloads import encode
+
+_KEY_ID: Final = "needs django-pgjobs 0.4"
+
+#: An extra argument, so that keys and searches can still read the others.
+_NAME: Final = "$pgjobs"
+_GUARD: Final = {"$encrypted": [_KEY_ID, ""]}
+
+_MAYBE: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
+
+
+def needs_guard(text: str) -> bool:
+    """Return whether an encoded payload or value has a type that old workers can't read."""
+    return "$" in text and _MAYBE.search(text) is not None and _has_new_tag(json.loads(text))
+
+
+def _has_new_tag(encoded: Any) -> bool:
+    tag, content = split_tag(encoded)
+    if isinstance(content, dict):
+        content = list(content.values())
+    return tag in COLLECTION_TAGS or (
+        isinstance(content, list) and any(map(_has_new_tag, content))
+    )
+
+
+def guard_payload(stored: str, plain: str) -> str:
+    """Add the guard to a payload if necessary. ``plain`` is the payload before its encryption."""
+    return encode({_NAME: _GUARD} | json.loads(stored)) if needs_guard(plain) else stored
+
+
+def unguard_payload(payload: Any) -> Any:
+    """Return a parsed payload without its guard."""
+    if isinstance(payload, dict) and payload.get(_NAME) == _GUARD:
+        return {name: value for name, value in payload.items() if name != _NAME}
+    return payload
+
+
+def guard_value(stored: str, plain: str) -> str:
+    """Like ``guard_payload``, for a step's result or a message, which the guard encloses."""
+    return encode({"$encrypted": [_KEY_ID, stored]}) if needs_guard(plain) else stored
+
+
+def unguard_value(stored: str) -> Any:
+    """Parse the result of ``guard_value``."""
+    match split_tag(value := json.loads(stored)):
+        case "$encrypted", [key_id, text] if key_id == _KEY_ID:
+            return json.loads(text)
+    return value

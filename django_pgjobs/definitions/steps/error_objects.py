@@ -1,0 +1,212 @@
+"""The objects in the errors of Django, REST framework, pydantic, requests and httpx.
+
+Each is taken apart into plain values, and built again by a function here. A library is imported
+only to build one of its own objects.
+"""
+
+from __future__ import annotations
+
+import re
+from ast import literal_eval
+from collections.abc import Callable
+from contextlib import suppress
+from importlib import import_module
+from io import BytesIO
+from typing import Any, Final, NamedTuple, Self, cast
+
+from django.apps import apps
+from django.core.exceptions import ValidationError
+from django.db.models import Model
+
+from .unrecorded import REDACTED, Unrecorded, numbers_of, redact
+
+PYDANTIC_ERROR: Final = "pydantic_core._pydantic_core.ValidationError"
+
+_SECRET_HEADER: Final = re.compile(r"cookie|authorization|secret|session|(token|api.?key)$", re.I)
+_PRIVATE_IN_URL: Final = re.compile(r"(?<=://)[^/]*@|[?#].*")
+
+
+class Message(str):
+    """A validation error's message, whose text doesn't depend on which params are recorded."""
+
+    __slots__ = ("text",)
+    text: str
+
+    @classmethod
+    def of(cls, template: str, text: str) -> Self:
+        """Return the message that ``%`` turns into ``text``."""
+        message = cls(template)
+        message.text = text
+        return message
+
+    def __mod__(self, params: object) -> str:
+        return self.text
+
+
+def message_with_params(error: ValidationError) -> Message:
+    """Return the message of a single validation error."""
+    text = error.messages[0]
+    # An ngettext_lazy() is empty until it gets its number.
+    return Message.of(str(error.message) or text, text)
+
+
+def recover_messages(error: Any, text: str) -> None:
+    """Give a validation error without recorded details its messages, from its ``str()``."""
+    name = "error_dict" if hasattr(error, "error_dict") else "error_list"
+    if type(getattr(error, name, None)) is not Unrecorded:
+        return
+    code: Any = getattr(error, "code", Unrecorded())
+
+    def errors_of(messages: list[str]) -> list[ValidationError]:
+        return [ValidationError(message, code) for message in messages]
+
+    # A very long text was shortened.
+    with suppress(SyntaxError, ValueError):
+        match literal_eval(text):
+            case dict(fields):
+                error.error_dict = {field: errors_of(fields[field]) for field in fields}
+            case list(messages):
+                error.error_list = errors_of(messages)
+
+
+def pydantic_parts(error: Any, text: str) -> list[Any]:
+    """Return the title and the lines of a pydantic error whose ``str()`` is ``text``."""
+    lines = error.errors()
+    for line in lines:
+        # Otherwise the model has hide_input_in_errors.
+        is_shown = "input_value=" in text
+        line["input"] = redact(line["input"], *line["loc"][-1:]) if is_shown else REDACTED
+    return [error.title, lines]
+
+
+def build_pydantic_error(kind: Any, title: str, lines: list[dict[str, Any]]) -> BaseException:
+    """Reverse ``pydantic_parts``."""
+    custom = import_module("pydantic_core").PydanticCustomError
+
+    def as_custom(line: dict[str, Any]) -> dict[str, Any]:
+        return line | {"type": custom(line["type"], line["msg"], line.get("ctx"))}
+
+    # Only built-in types have a URL. pydantic words their messages, by the kind of input.
+    details = [line if "url" in line else as_custom(line) for line in lines]
+    for input_type in ("python", "json"):
+        with suppress(KeyError, TypeError):
+            error: Any = kind.from_exception_data(title, details, input_type)
+            if [one["msg"] for one in error.errors()] == [line["msg"] for line in lines]:
+                return cast(BaseException, error)
+    return cast(BaseException, kind.from_exception_data(title, list(map(as_custom, lines))))
+
+
+def _model_parts(row: Model, text: str) -> list[Any]:
+    return [row._meta.label, row._state.db, row.pk, Unrecorded(numbers_of(row))]
+
+
+def _build_model(label: str, alias: str | None, pk: Any, numbers: Unrecorded) -> Any:
+    if alias is None or pk is None:
+        return numbers
+    # The other fields are deferred: Django reads them when they are used.
+    row = apps.get_model(label).from_db(alias, [], [])
+    row.pk = pk
+    vars(row).update(vars(numbers))
+    return row
+
+
+def _url_of(url: object, text: str) -> str:
+    """Drop the user and the query, unless the error's message has them and is stored anyway."""
+    whole = str(url or "")
+    return whole if whole in text else _PRIVATE_IN_URL.sub("", whole)
+
+
+def _request_parts(request: Any, text: str) -> list[Any]:
+    return [request.method, _url_of(request.url, text), Unrecorded()]
+
+
+def _response_parts(response: Any) -> list[Any]:
+    headers = {
+        name: REDACTED if _SECRET_HEADER.search(name) else redact(value)
+        for name, value in response.headers.items()
+    }
+    # The public attribute of requests would wait for a stream that nobody has read.
+    content = vars(response).get("_content")
+    body = content if isinstance(content, bytes) else Unrecorded()
+    return [response.status_code, headers, body]
+
+
+def _requests_parts(response: Any, text: str) -> list[Any]:
+    state = {
+        name: getattr(response, name)
+        for name in ("reason", "encoding", "elapsed", "request", "history")
+    }
+    state |= {"url": _url_of(response.url, text), "cookies": Unrecorded()}
+    return [state, *_response_parts(response)]
+
+
+def _build_requests_request(method: str, url: str, private: Unrecorded) -> Any:
+    request = import_module("requests").PreparedRequest()
+    request.method, request.url, request.headers, request.body = method, url, private, private
+    return request
+
+
+def _build_requests_response(state: dict[str, Any], status: int, headers: Any, body: Any) -> Any:
+    response = import_module("requests").Response()
+    vars(response).update(state, status_code=status)
+    response.headers.update(headers)
+    response.raw = BytesIO(body) if isinstance(body, bytes) else body
+    return response
+
+
+def _httpx_parts(response: Any, text: str) -> list[Any]:
+    state = {"history": response.history, "default_encoding": response.encoding}
+    state["extensions"] = {
+        name: getattr(response, name).encode() for name in ("reason_phrase", "http_version")
+    }
+    for name in ("request", "elapsed"):
+        # They raise until they are set.
+        with suppress(RuntimeError):
+            state[name] = getattr(response, name)
+    return [state, *_response_parts(response)]
+
+
+def _build_httpx_request(method: str, url: str, private: Unrecorded) -> Any:
+    request = import_module("httpx").Request(method, url, stream=private)
+    request.headers = private
+    return request
+
+
+def _build_httpx_response(state: dict[str, Any], status: int, headers: Any, body: Any) -> Any:
+    httpx = import_module("httpx")
+    response = httpx.Response(status, **{"content" if isinstance(body, bytes) else "stream": body})
+    # Not in the constructor, which would decompress the body again.
+    response.headers = httpx.Headers(headers, encoding="utf-8")
+    for name, value in state.items():
+        setattr(response, name, value)
+    return response
+
+
+class Form(NamedTuple):
+    """How one class is recorded. ``parts`` takes an instance and the message of its error."""
+
+    path: str
+    parts: Callable[[Any, str], list[Any]]
+    build: Callable[..., Any]
+
+
+#: By the name that is stored.
+FORMS: Final = {
+    "message": Form(
+        f"{__name__}.Message", lambda message, _: [str(message), message.text], Message.of
+    ),
+    "model": Form("django.db.models.base.Model", _model_parts, _build_model),
+    "detail": Form(
+        "rest_framework.exceptions.ErrorDetail",
+        lambda detail, _: [str(detail), detail.code],
+        lambda *parts: import_module("rest_framework.exceptions").ErrorDetail(*parts),
+    ),
+    "requests request": Form(
+        "requests.models.PreparedRequest", _request_parts, _build_requests_request
+    ),
+    "requests response": Form(
+        "requests.models.Response", _requests_parts, _build_requests_response
+    ),
+    "httpx request": Form("httpx.Request", _request_parts, _build_httpx_request),
+    "httpx response": Form("httpx.Response", _httpx_parts, _build_httpx_response),
+}
