@@ -39,7 +39,7 @@ from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
 from .tenants import default_tenant
-from .unique import enqueue_unique, make_unique
+from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
@@ -196,21 +196,28 @@ def _enqueue_members(prepared: list[NewJob]) -> list[EnqueuedJob]:
         return enqueued
 
 
-def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
-    """Like ``enqueue_all``, but return a key's holder even if it is in another batch."""
+def enqueue_or_find(
+    prepared: list[NewJob], reservations: Sequence[NewJob] = ()
+) -> list[EnqueuedJob]:
+    """Like ``enqueue_all``, but return a key's holder even if it is in another batch.
+
+    The handles of ``reservations`` follow those of the jobs.
+    """
     if not prepared:
-        return []
-    if get_settings().quotas and not any(map(_is_correction, prepared)):
+        return enqueue_unique(connections[get_settings().database], reservations)
+    if get_settings().quotas and not any(map(is_correction, prepared)):
         check_quotas(prepared)
-    return _enqueue_traced(prepared)
+    return _enqueue_traced(prepared, reservations)
 
 
-def _enqueue_traced(prepared: list[NewJob]) -> list[EnqueuedJob]:
+def _enqueue_traced(
+    prepared: list[NewJob], reservations: Sequence[NewJob] = ()
+) -> list[EnqueuedJob]:
     if get_settings().tracing is None:
-        return _enqueue_all(prepared)
+        return _enqueue_all(prepared, reservations)
     with _sending(prepared) as (span, traced):
-        enqueued = _enqueue_all(traced)
-        if len(enqueued) == 1:
+        enqueued = _enqueue_all(traced, reservations)
+        if len(prepared) == 1:
             span.set_attribute("messaging.message.id", str(enqueued[0].id))
         return enqueued
 
@@ -222,26 +229,23 @@ def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[N
     return sending(jobs)
 
 
-def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
+def _enqueue_all(prepared: list[NewJob], reservations: Sequence[NewJob]) -> list[EnqueuedJob]:
     alias = get_settings().database
     # A new batch has its own block, which any error rolls back.
     with transaction.atomic(using=alias, savepoint=prepared[0].new_batch_id is None):
-        if any(job.key_policy or job.shared_key for job in prepared):
-            enqueued = enqueue_unique(connections[alias], prepared)
+        if reservations or any(job.key_policy or job.shared_key for job in prepared):
+            handles = enqueue_unique(connections[alias], [*prepared, *reservations])
         else:
-            enqueued = in_key_order(connections[alias], prepared, insert_jobs)
-        if get_settings().quotas and any(map(_is_correction, prepared)):
+            handles = in_key_order(connections[alias], prepared, insert_jobs)
+        enqueued = handles[: len(prepared)]
+        if get_settings().quotas and any(map(is_correction, prepared)):
             # Checked afterward, because a full queue must not reject a replace that adds no job.
             pairs = zip(prepared, enqueued, strict=True)
-            check_quotas([job for job, one in pairs if one.created or not _is_correction(job)])
+            check_quotas([job for job, one in pairs if one.created or not is_correction(job)])
         # Last, because jobs with keys aren't always inserted in the caller's order.
         if any(job.group_key or job.is_debounced for job in prepared):
             assign_positions(connections[alias], _in_group_order(prepared, enqueued))
-        return enqueued
-
-
-def _is_correction(job: NewJob) -> bool:
-    return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
+        return handles
 
 
 def _in_group_order(jobs: Sequence[NewJob], enqueued: Sequence[EnqueuedJob]) -> list[JobId]:

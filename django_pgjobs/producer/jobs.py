@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import update_wrapper
 from typing import (
     TYPE_CHECKING,
@@ -16,9 +16,7 @@ from typing import (
 )
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
-from django.db import connections, transaction
 
-from ..conf import get_settings
 from ..definitions.arguments.payloads import describe_invalid_arguments
 from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
@@ -26,14 +24,13 @@ from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload
 from ..parsing import plain_label, short_repr
 from ..store.enqueue import NewJob
-from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
+from .batches import write_batch
 from .enqueued import Batch, EnqueuedJob
-from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
+from .enqueueing import enqueue_all, enqueue_one, new_job
 from .lookup import find_unique
 from .options import EnqueueOptions, EnqueueValues
 from .routing import on_common_shard
 from .tenants import with_tenant_of
-from .unique import as_callback
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -227,26 +224,7 @@ def enqueue_batch(
         if prepared is not None
     ]
     with on_common_shard([*rows, *(row for row, _ in callbacks)]):
-        return _write_batch(name, rows, callbacks)
-
-
-def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, str]]) -> Batch:
-    alias = get_settings().database
-    with transaction.atomic(using=alias):
-        batch = Batch(insert_batch(connections[alias], name=name))
-        rows = [replace(row, batch_id=batch.id, new_batch_id=batch.id) for row in rows]
-        members = enqueue_or_find(rows)
-        # An existing job that holds a member's key is in another batch or in none.
-        others = {member.id for member in members if not member.created}
-        if outsiders := others - {member.id for member in members if member.created}:
-            keep_outsiders(connections[alias], batch.id, outsiders)
-        for row, wants in callbacks:
-            parent = Dependency(batch.id, True, wants)
-            callback = as_callback(row, parent, (member.id for member in members))
-            if members and not outsiders:
-                callback.new_batch_id = batch.id
-            enqueue_one(callback)
-    return batch
+        return write_batch(name, rows, callbacks)
 
 
 def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:

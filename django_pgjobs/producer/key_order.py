@@ -4,19 +4,26 @@ A call may wait for a key only while it holds no higher one. A single INSERT in 
 that rule. If the call then has to revisit a lower key, because its holder has just finished or is
 locked, it releases everything and handles each half of its keys separately. A call with a single
 key may wait and retry freely.
+
+A write that can't follow the order gives way: it fails instead of waiting. Its caller releases its
+locks, waits for that key alone, and tries again. That works only within one savepoint: once it is
+released, a session that waits for its rows waits for the whole transaction, despite any rollback.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from django.db import OperationalError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import LockNotAvailable
 
 from ..exceptions import EnqueueError
+from ..store.administer import limit_lock_wait
 from ..store.enqueue import NewJob, reserve_ids
 from ..store.execute import JobId, open_transaction
 from .enqueued import EnqueuedJob
@@ -54,6 +61,30 @@ def in_key_order(
     order = sorted(range(len(jobs)), key=lambda index: _sort_key(jobs[index]))
     written = _in_halves(connection, [pinned[index] for index in order], attempt)
     return [one for _, one in sorted(zip(order, written, strict=True), key=lambda pair: pair[0])]
+
+
+@contextmanager
+def giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
+    """Raise ``ContendedKeyError`` instead of waiting for a lock. An insert has no NOWAIT."""
+    previous = limit_lock_wait(connection, timeout="10ms")
+    try:
+        yield
+    except OperationalError as error:
+        # The caller's rollback restores the timeout.
+        if isinstance(error.__cause__, LockNotAvailable):
+            raise ContendedKeyError from error
+        raise
+    limit_lock_wait(connection, timeout=previous)
+
+
+def await_keys(
+    connection: BaseDatabaseWrapper, write: Callable[..., object], jobs: Sequence[NewJob]
+) -> None:
+    """Wait for open transactions that are changing these keys, without keeping a lock."""
+    if jobs:
+        with transaction.atomic(using=connection.alias):
+            write(connection, jobs)
+            transaction.set_rollback(True, using=connection.alias)
 
 
 def _in_halves(

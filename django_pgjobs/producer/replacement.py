@@ -14,22 +14,21 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from django.db import IntegrityError, OperationalError, transaction
+from django.db import IntegrityError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
-from psycopg.errors import LockNotAvailable
 
 from ..definitions.attempts.context import running_job
 from ..exceptions import JobAlreadyStarted
 from ..gate_names import SUPERSEDED
 from ..shards import on_shard
-from ..store.administer import limit_lock_wait
 from ..store.enqueue import NewJob, enqueue_jobs, key_gate
 from ..store.execute import JobId
 from ..store.keys import (
@@ -38,6 +37,7 @@ from ..store.keys import (
     find_started,
     index_key,
     keep_latest,
+    list_marker_slots,
     lock_duplicates,
     probe_sharers,
     replace_jobs,
@@ -47,7 +47,7 @@ from ..store.keys import (
 from .after_commit import unblock_after_commit
 from .enqueued import EnqueuedJob, handle_of
 from .inserting import insert_jobs, sharing
-from .key_order import ContendedKeyError, in_key_order
+from .key_order import ContendedKeyError, await_keys, giving_way, in_key_order
 from .waking import wake_queues
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
@@ -73,7 +73,31 @@ def enqueue_or_replace(
     Raises:
         JobAlreadyStarted: a duplicate has started, and the caller asked for this error.
     """
-    return in_key_order(connection, jobs, partial(_attempt, search=_DuplicateSearch(connection)))
+    attempt = partial(_attempt, search=_DuplicateSearch(connection), contended=set())
+    return in_key_order(connection, jobs, attempt)
+
+
+def check_snapshot(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
+    """Raise a serialization failure if the snapshot hides a duplicate that has parents.
+
+    The markers of such jobs aren't written in key order, so call this before taking any key.
+    """
+    if jobs and (slots := list_marker_slots(connection)):
+        _probe(connection, jobs, slots)
+
+
+def _probe(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], slots: list[int]) -> None:
+    """Check many markers at once, but wait for only one at a time."""
+    with suppress(ContendedKeyError), transaction.atomic(using=connection.alias):
+        with giving_way(connection):
+            await_keys(connection, partial(probe_sharers, slots=slots), jobs)
+        return
+    if middle := len(jobs) // 2:
+        _probe(connection, jobs[:middle], slots)
+        _probe(connection, jobs[middle:], slots)
+    else:
+        for slot in slots:
+            await_keys(connection, partial(probe_sharers, slots=[slot]), jobs)
 
 
 class _DuplicateSearch:
@@ -113,7 +137,10 @@ class _DuplicateSearch:
 
 
 def _attempt(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], search: _DuplicateSearch
+    connection: BaseDatabaseWrapper,
+    jobs: Sequence[NewJob],
+    search: _DuplicateSearch,
+    contended: set[str],
 ) -> list[EnqueuedJob]:
     # With several jobs, only inserts wait for other transactions, and they do so in key order.
     duplicates = _find_settled(search, jobs)
@@ -121,24 +148,42 @@ def _attempt(
     taken = {index: some for index, some in duplicates.items() if _are_relevant(some)}
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
-    # No open replace has added a job beside a holder that is still waiting.
+    # No open replace has added a job beside a holder that is still waiting. For a free key that is
+    # rare enough to find out when its record is written.
     unsure = [
-        job for index, job in replacing.items() if not _holders(_waiting(taken.get(index, ())))
+        job
+        for index, job in replacing.items()
+        if not _holders(_waiting(taken.get(index, ())))
+        and (index not in free or key_gate(job) in contended)
     ]
-    _await_keys(connection, probe_sharers, list(replacing.values()))
-    _await_keys(connection, _lock_keys, unsure)
-    _await_keys(connection, enqueue_jobs, [jobs[index] for index in unlocked])
+    await_keys(connection, _lock_keys, unsure)
+    await_keys(connection, enqueue_jobs, [jobs[index] for index in unlocked])
     found = _insert(connection, free, duplicates)
     if replacing:
         _lock(connection, jobs, taken)
+        _record_new(connection, {found[i].id: free[i] for i in free if i in replacing}, contended)
         own = {one.id for one in found.values() if one.created}
         if _states(search.find(replacing), own) != _states(duplicates, own):
             raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
-        latest = [index for index in replacing if _is_latest(found[index], taken.get(index, ()))]
-        with _giving_way(connection) if len(jobs) > 1 else nullcontext():
-            keep_latest(connection, [jobs[i] for i in latest], [found[i].id for i in latest])
+        if latest := [i for i in taken if i not in free and _is_latest(found[i], taken[i])]:
+            with giving_way(connection) if len(jobs) > 1 else nullcontext():
+                keep_latest(connection, [jobs[i] for i in latest], [found[i].id for i in latest])
     return [found[index] for index in range(len(jobs))]
+
+
+def _record_new(
+    connection: BaseDatabaseWrapper, jobs: Mapping[JobId, NewJob], contended: set[str]
+) -> None:
+    """Record jobs that took free keys as the latest, or have the next attempt wait for that."""
+    if not jobs:
+        return
+    try:
+        with giving_way(connection):
+            keep_latest(connection, list(jobs.values()), list(jobs))
+    except ContendedKeyError:
+        contended.update(map(key_gate, jobs.values()))
+        raise
 
 
 def change_jobs(connection: BaseDatabaseWrapper, changes: Mapping[JobId, NewJob]) -> None:
@@ -178,30 +223,6 @@ def _is_latest(enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> bool:
     return enqueued.created or (enqueued.outcome == "replaced" and len(duplicates) == 1)
 
 
-def _await_keys(
-    connection: BaseDatabaseWrapper, write: Callable[..., object], jobs: Sequence[NewJob]
-) -> None:
-    """Wait for open transactions that are changing these keys, without keeping a lock."""
-    if jobs:
-        with transaction.atomic(using=connection.alias):
-            write(connection, jobs)
-            transaction.set_rollback(True, using=connection.alias)
-
-
-@contextmanager
-def _giving_way(connection: BaseDatabaseWrapper) -> Iterator[None]:
-    """End the attempt instead of waiting for a lock. An upsert has no NOWAIT."""
-    previous = limit_lock_wait(connection, timeout="10ms")
-    try:
-        yield
-    except OperationalError as error:
-        # Rolling back the attempt restores the timeout.
-        if isinstance(error.__cause__, LockNotAvailable):
-            raise ContendedKeyError from error
-        raise
-    limit_lock_wait(connection, timeout=previous)
-
-
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
     """Keep other calls of replace out, by writing the record that each of them writes."""
     keep_latest(connection, jobs, [JobId(0)] * len(jobs))
@@ -228,7 +249,11 @@ def _lock(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: D
         raise ContendedKeyError
     # Without a lock on the holder, adding a job may have to wait, which only a single key may do.
     for index, some in duplicates.items():
-        if _adds(jobs[index], some) and not _holders(_to_change(jobs[index], some)):
+        if (
+            _holders(some)
+            and _adds(jobs[index], some)
+            and not _holders(_to_change(jobs[index], some))
+        ):
             if len(jobs) > 1:
                 raise ContendedKeyError
             _lock_keys(connection, jobs)
@@ -278,12 +303,13 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
     have taken the key. Its job is superseded too.
     """
     find = partial(find_duplicates, connection, [job], starts_within=timedelta(0), own_id=None)
+    indexed = replace(job, id=None, idempotency_key=job.shared_key)
 
     def take_key() -> None:
         for _ in range(_TRIES):
             with (
                 on_shard(connection.alias),
-                suppress(IntegrityError),
+                suppress(IntegrityError, ContendedKeyError),
                 transaction.atomic(using=connection.alias),
             ):
                 ids = [other.id for other in find() if other.holds_key or other.is_latest]
@@ -291,8 +317,11 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
                     locked = [other for other in find() if other.id in ids]
                     for latest in (one for one in locked if one.is_latest and not one.holds_key):
                         _supersede(connection, _holders(locked))
-                        index_key(connection, latest.id)
+                        # The row is locked, but the index comes first in the order of locks.
+                        with giving_way(connection):
+                            index_key(connection, latest.id)
                     return
+            await_keys(connection, enqueue_jobs, [indexed])
             time.sleep(_PAUSE)
 
     transaction.on_commit(take_key, using=connection.alias, robust=True)

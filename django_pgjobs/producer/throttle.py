@@ -19,6 +19,9 @@ from .key_order import ContendedKeyError, in_key_order
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
 _MARGIN: Final = timedelta(days=1)
 
+#: The holder of a key that this transaction has taken for a job that it has yet to insert.
+RESERVED: Final = JobId(0)
+
 
 def enqueue_throttled(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
@@ -27,7 +30,7 @@ def enqueue_throttled(
 
     Needs an open transaction. The keys of ``jobs`` must be distinct.
     """
-    return in_key_order(connection, jobs, partial(_attempt, released=[]))
+    return in_key_order(connection, jobs, partial(_attempt, released=[RESERVED]))
 
 
 def _attempt(
@@ -44,6 +47,9 @@ def _attempt(
         for one in holders
         if one.job_id is not None
     }
+    for index, job in enumerate(jobs):
+        if job.is_reservation:
+            found.setdefault(index, EnqueuedJob(RESERVED, job.job_name, created=False))
     if free := {index: job for index, job in enumerate(jobs) if index not in found}:
         rows = list(free.values())
         written = insert_jobs(connection, rows)

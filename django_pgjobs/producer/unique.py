@@ -20,7 +20,7 @@ from .inserting import insert_jobs
 from .key_order import Attempt, in_key_order
 from .meta import meta_with_order
 from .options import EnqueueOptions
-from .replacement import enqueue_or_replace
+from .replacement import check_snapshot, enqueue_or_replace
 from .throttle import enqueue_throttled
 
 logger = logging.getLogger("django_pgjobs")
@@ -93,9 +93,9 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
     if job.is_debounced:
         job.idempotency_key = job.key_policy = None
         return
-    if job.key_policy and job.key_policy.period:
-        if all(parent.wants != "failure" for parent in parents):
-            return
+    if is_throttled(job, parents):
+        return
+    if is_throttled(job):
         logger.warning(
             "unique_for is not applied to %s as a fallback, because one that is never needed "
             "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
@@ -104,6 +104,17 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
     job.shared_key, job.key_policy = job.shared_key or job.idempotency_key, None
     conditions = ",".join(sorted({f"{parent.wants}:{parent.parent_id}" for parent in parents}))
     job.idempotency_key = shortened(f"{job.shared_key} after {conditions}")
+
+
+def is_throttled(job: NewJob, parents: Sequence[Dependency] = ()) -> bool:
+    """Return whether ``unique_for`` applies to a job with these parents."""
+    is_fallback = any(parent.wants == "failure" for parent in parents)
+    return bool(job.key_policy and job.key_policy.period) and not is_fallback
+
+
+def is_correction(job: NewJob) -> bool:
+    """Return whether a job was enqueued with ``replace``, and isn't debounced."""
+    return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
 
 
 def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
@@ -121,6 +132,7 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     merged: dict[Hashable, NewJob] = {}
     for key, job in zip(keys, jobs, strict=True):
         merged[key] = _merge(merged[key], job) if key in merged else job
+    check_snapshot(connection, [job for job in merged.values() if is_correction(job)])
     found: dict[Hashable, EnqueuedJob] = {}
     for write in (_enqueue_dependents, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
         some = {key: job for key, job in merged.items() if _writer_of(job) is write}
@@ -144,7 +156,7 @@ def _writer_of(job: NewJob) -> Attempt:
         return _enqueue_dependents
     if job.is_debounced:
         return enqueue_debounced
-    return enqueue_throttled if job.key_policy and job.key_policy.period else enqueue_or_replace
+    return enqueue_throttled if is_throttled(job) else enqueue_or_replace
 
 
 def _merge(first: NewJob, later: NewJob) -> NewJob:

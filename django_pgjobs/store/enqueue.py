@@ -81,6 +81,8 @@ class NewJob:
     id: JobId | None = None
     #: A batch that the same call creates: its own, or a parent that has members, all of them new.
     new_batch_id: int | None = None
+    #: Only its ``unique_for`` key is taken. The same call inserts the job later.
+    is_reservation: bool = False
 
     @property
     def is_debounced(self) -> bool:

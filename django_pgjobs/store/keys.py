@@ -89,10 +89,15 @@ def share_keys(connection: Executor, jobs: Mapping[JobId, NewJob]) -> None:
     execute(connection, "keys/share_keys", params)
 
 
-def probe_sharers(connection: Executor, jobs: Sequence[NewJob]) -> None:
+def list_marker_slots(connection: Executor) -> list[int]:
+    """Return the slots that ``probe_sharers`` must check. See sql/keys/list_marker_slots.sql."""
+    return fetch_values(connection, "keys/list_marker_slots", {})
+
+
+def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[int]) -> None:
     """Fail if the snapshot misses a job that shares a key. See sql/keys/probe_sharers.sql."""
     gates = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
-    execute(connection, "keys/probe_sharers", _keys(gates))
+    execute(connection, "keys/probe_sharers", _keys(gates) | {"slots": list(slots)})
 
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
@@ -193,18 +198,19 @@ def keep_keys(
     connection: Executor,
     jobs: Sequence[NewJob],
     ids: Sequence[JobId],
+    *,
+    gates: list[str] | None = None,
 ) -> None:
     """Record which jobs hold these keys. See sql/keys/keep_keys.sql."""
     params = {**_keys(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
-    execute(connection, "keys/keep_keys", params)
+    execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
 
 def keep_latest(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId]) -> None:
     """Record that these jobs supersede all earlier ones with their keys."""
     policy = KeyPolicy(period=_redrivable_for())
-    gates = [replace(job, idempotency_key=key_gate(job), key_policy=policy) for job in jobs]
-    if gates:
-        keep_keys(connection, gates, ids)
+    if kept := [replace(job, key_policy=policy) for job in jobs]:
+        keep_keys(connection, kept, ids, gates=[key_gate(job) for job in jobs])
 
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:

@@ -8,15 +8,19 @@ from threading import Barrier
 
 import pytest
 from django.db import connection as django_connection
+from django.db import transaction
 from django.db.models import F
 
-from django_pgjobs import enqueue_many
+from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.replacement import STARTS_WITHIN
+from django_pgjobs.store.administer import limit_lock_wait
+from django_pgjobs.store.enqueue import key_gate
 from django_pgjobs.store.keys import keep_latest
 from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.fix_workers import wait_until
+from tests.producer.test_replacement_combined import start, wait_for_a_waiter
 from tests.store import calls
 
 TAKE = "SELECT pgjobs_enqueue(%s, idempotency_key => %s)"
@@ -185,3 +189,116 @@ def test_replacing_many_jobs_keeps_the_callers_lock_timeout(db):
         enqueue_many(noop.using(idempotency_key=key, replace=True).prepare() for key in "12")
 
         assert cursor.execute("SHOW lock_timeout").fetchone() == ("7s",)
+
+
+@pytest.fixture
+def cross(connection, background):
+    """Return a function that runs ``other`` until it waits for ``first``, and then ``second``."""
+
+    def request(call):
+        with closing(django_connection), transaction.atomic():
+            return call()
+
+    def cross(first, other, second, *, commit=True):
+        with transaction.atomic():
+            first()
+            future = background(request, other)
+            wait_for_a_waiter(connection)
+            second()
+            transaction.set_rollback(not commit)
+        return future.result(TIMEOUT)
+
+    return cross
+
+
+def test_records_are_locked_in_the_order_of_their_keys_and_not_of_their_hashes(cross):
+    jobs = [noop.using(idempotency_key=key, replace=True).prepare() for key in "123456"]
+    assert min(jobs, key=lambda job: key_gate(job.row)) is not jobs[0]
+
+    cross(
+        lambda: keep_latest(django_connection, [jobs[0].row], [0]),
+        lambda: keep_latest(django_connection, [job.row for job in jobs], [0] * 6),
+        lambda: enqueue_many(jobs),
+    )
+
+    assert ActiveJob.objects.count() == 6
+
+
+def test_a_free_key_is_not_held_while_its_record_is_awaited(connection, cross):
+    request = noop.using(idempotency_key="k", replace=True)
+    request.enqueue()
+    running = start(connection)
+
+    def add():
+        request.enqueue()
+        calls.complete(connection, running)
+
+    assert cross(add, request.enqueue, request.enqueue).id == ActiveJob.objects.get().id
+
+
+def test_a_batch_takes_the_key_of_a_callback_in_order_with_those_of_its_members(cross, declare):
+    @declare(unique_by="key", unique_for="1h")
+    def warn(key: int): ...
+
+    batch = cross(
+        lambda: warn.enqueue(1),
+        lambda: enqueue_batch([warn.prepare(2), noop.prepare()], always=warn.prepare(1)),
+        lambda: warn.enqueue(2),
+    )
+
+    assert (batch.progress().unfinished, ActiveJob.objects.count()) == (2, 3)
+
+
+@pytest.mark.parametrize("keys", [(1, 2), (2, 1)])
+def test_nothing_is_held_while_a_snapshot_waits_for_a_job_with_parents(cross, declare, keys):
+    @declare(unique_by="key")
+    def pay(key: int): ...
+
+    dependent, correction = pay.using(after=noop.enqueue()), pay.using(replace=True)
+
+    def correct():
+        with django_connection.cursor() as cursor:
+            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+        return enqueue_many([dependent.prepare(3), *map(correction.prepare, keys)])
+
+    jobs = cross(
+        lambda: dependent.enqueue(keys[0]),
+        correct,
+        lambda: enqueue_many([dependent.prepare(keys[1]), dependent.prepare(3)]),
+        commit=False,
+    )
+
+    assert all(job.created for job in jobs)
+
+
+def test_the_commit_hook_releases_its_job_to_wait_for_the_key(connect, background):
+    observer, other = connect(), connect(autocommit=False)
+    request = noop.using(idempotency_key="k", replace=True)
+    request.enqueue()
+    running, waiting = start(observer), django_connection.connection
+
+    def lock_it():
+        with closing(other):
+            wait_until_blocked(observer, waiting)
+            other.execute("SELECT FROM jobs_active FOR UPDATE")
+
+    with transaction.atomic():
+        job = request.enqueue()
+        calls.complete(observer, running)
+        other.execute(TAKE, [noop.name, "k"])
+        future = background(lock_it)
+
+    future.result(TIMEOUT)
+    assert ActiveJob.objects.get(idempotency_key="k").id == job.id
+
+
+def test_a_resubmitted_batch_does_not_wait_for_a_replace_of_its_callback(connection):
+    member, callback = (noop.using(idempotency_key=key).prepare() for key in "21")
+    enqueue_batch([member], always=callback)
+
+    with connection.transaction(), transaction.atomic():
+        connection.execute("UPDATE jobs_active SET payload = '{}' WHERE status = 'blocked'")
+        limit_lock_wait(django_connection, timeout="1s")
+        enqueue_batch([member], always=callback)
+
+    assert ActiveJob.objects.count() == 2

@@ -22,10 +22,10 @@ copied AS (
     FROM given
     WHERE jobs_active.id = given.id
         AND jobs_active.meta ->> 'key_gate' IS NULL
-    RETURNING jobs_active.tenant_id, jobs_active.job_name, given.gate, given.shared_key
+    RETURNING jobs_active.tenant_id, jobs_active.job_name, jobs_active.idempotency_key, given.gate, given.shared_key
 ),
 -- Only a unique index shows probe_sharers what its snapshot hides. Each transaction takes a free slot, so that
--- jobs with different parents don't wait for each other.
+-- jobs with different parents don't wait for each other. Only they need a marker: a replace writes a record.
 marked AS (
     INSERT INTO job_keys (@key_columns())
     SELECT DISTINCT ON (copied.gate) copied.tenant_id, copied.job_name,
@@ -33,6 +33,7 @@ marked AS (
         0, statement_timestamp(), statement_timestamp() + interval '1 day'
     FROM copied
     WHERE copied.shared_key IS NOT NULL
+        AND copied.idempotency_key IS NOT NULL
     ORDER BY copied.gate
     ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE SET expires_at = excluded.expires_at
 )
