@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from typing import Final
 
 #: Our equivalents of Celery and django.tasks options, which spelling alone would not find.
-_SYNONYMS: Final = {
+SYNONYMS: Final = {
     "countdown": "delay",
     "dont_autoretry_for": "discard_on",
     "eta": "at",
@@ -33,8 +33,8 @@ def suggest(name: str, known: Collection[str]) -> str:
 
 def nearest(name: str, known: Collection[str]) -> str | None:
     """Return the known name that was probably meant, if there is one."""
-    if name in _SYNONYMS and _SYNONYMS[name] in known:
-        return _SYNONYMS[name]
+    if name in SYNONYMS and SYNONYMS[name] in known:
+        return SYNONYMS[name]
     by_lower = {one.lower(): one for one in known}
     return next((by_lower[one] for one in get_close_matches(name.lower(), by_lower, n=1)), None)
 

@@ -24,6 +24,7 @@ from ..definitions.definition import JobDefinition, queue_problems
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..producer.enqueueing import insert_one, new_job
+from ..producer.mistakes import sync_only
 from ..producer.options import EnqueueOptions, as_stored
 from ..producer.quotas import check_quotas
 from ..producer.routing import on_common_shard
@@ -70,6 +71,7 @@ class PgJobsBackend(BaseTaskBackend):
         except DeclarationError as error:
             raise InvalidTask(str(error)) from error
 
+    @sync_only("aenqueue")
     def enqueue(  # type: ignore[override]
         self, task: Task[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> TaskResult[..., Any]:

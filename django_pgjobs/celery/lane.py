@@ -38,6 +38,7 @@ from ..definitions.registry import registry
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
+from ..producer.mistakes import sync_only
 from ..producer.routing import on_common_shard
 from ..store.enqueue import NewJob
 
@@ -68,6 +69,7 @@ _COOLDOWN_SECONDS: Final = 30
 _down_until: Final[dict[str, float]] = {}
 
 
+@sync_only()
 def send(prepared: PreparedJob) -> None:
     """Send a job straight to the broker after the current transaction commits.
 

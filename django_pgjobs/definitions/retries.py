@@ -24,7 +24,7 @@ from ..exceptions import (
 )
 from ..outcomes import Retry
 from ..parsing import Duration, convert_durations, parse_duration, short_repr
-from ..store.migrations import MISSING_SCHEMA
+from ..store.failures import MISSING_SCHEMA
 
 logger = logging.getLogger("django_pgjobs.worker")
 

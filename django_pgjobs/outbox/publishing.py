@@ -12,10 +12,12 @@ from ..exceptions import InvalidOption
 from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
+from ..producer.mistakes import sync_only
 from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, Target, get_target
 
 
+@sync_only()
 def publish(
     event_type: str,
     data: Any,

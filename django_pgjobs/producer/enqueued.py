@@ -27,8 +27,10 @@ from ..shards import ask_for, on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
+from ..store.failures import noting_failure
 from ..store.gates.dependencies import BatchProgress, count_batch
 from .messages import send_message
+from .mistakes import sync_only
 from .privileges import may_read_details
 from .step_states import StepState, read_step_states
 
@@ -138,6 +140,7 @@ class EnqueuedJob(_StateCache):
         """The message of the last error, or None if the job completed or has had no error."""
         return self._read_details().error
 
+    @sync_only("arefresh")
     def refresh(self) -> None:
         """Reload the job from the database.
 
@@ -151,10 +154,12 @@ class EnqueuedJob(_StateCache):
         """Reload the job from async code, so that its attributes can be read there."""
         await sync_to_async(self.refresh, thread_sensitive=True)()
 
+    @sync_only("asteps")
     def steps(self) -> dict[str, StepState]:
         """Read a workflow's steps and waits by name, in the order in which it reached them."""
         return {step.name: step for step in read_step_states(self.id)}
 
+    @sync_only("acurrent_wait")
     def current_wait(self) -> StepState | None:
         """Read the wait that a workflow is suspended at, if any; of several, the first."""
         return next(iter(read_step_states(self.id, status="waiting")), None)
@@ -167,6 +172,7 @@ class EnqueuedJob(_StateCache):
         """Call ``current_wait`` from async code."""
         return await sync_to_async(self.current_wait)()
 
+    @sync_only("async_wait")
     def wait(self, timeout: Duration) -> bool:
         """Wait until the job is finished, and return whether it is.
 
@@ -194,6 +200,7 @@ class EnqueuedJob(_StateCache):
             await sleep(pause)
         return await poll()
 
+    @sync_only("acancel")
     def cancel(self, *, reason: str = "", user: Actor = None, children: bool = False) -> bool:
         """Cancel the job, or ask it to stop if it is running. See ``operations.cancel``.
 
@@ -204,6 +211,7 @@ class EnqueuedJob(_StateCache):
         done = _operations().cancel(self.id, reason=reason, user=user, children=children)
         return bool(done.cancelled or done.requested)
 
+    @sync_only("aredrive")
     def redrive(self, *, reason: str = "", user: Actor = None) -> bool:
         """Retry a dead or cancelled job. See ``operations.redrive``.
 
@@ -214,6 +222,7 @@ class EnqueuedJob(_StateCache):
         self._invalidate()
         return bool(_operations().redrive(self.id, reason=reason, user=user).redriven)
 
+    @sync_only("asend")
     def send(self, name: str, value: Any = None, *, key: str | int | UUID | None = None) -> bool:
         """Send a message for the handler's ``context.receive(name)``, now or later.
 
@@ -280,6 +289,7 @@ def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
     return handle
 
 
+@sync_only("aget_job")
 def get_job(job_id: int | str) -> EnqueuedJob:
     """Return a handle for a job, finished or not. The id may be a string.
 
@@ -311,6 +321,7 @@ class Batch:
 
     id: int
 
+    @sync_only("aprogress")
     def progress(self) -> BatchProgress:
         """Count its jobs by outcome. Finished jobs count only while they are in the history."""
         try:
@@ -353,8 +364,10 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
         model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
         for model, names in details.items()
     }
-    if (job := find_among(tables, job_id)) is None:
-        return None
+    with noting_failure(connections[alias]):
+        if (job := find_among(tables, job_id)) is None:
+            return None
+        error = find_error(job) if has_details else None
     state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), alias)
     if not has_details:
         return state
@@ -363,7 +376,7 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
         has_details=True,
         progress=progress_of(getattr(job, "progress", None)),
         result=decode_stored(getattr(job, "result", None)),
-        error=find_error(job),
+        error=error,
     )
 
 

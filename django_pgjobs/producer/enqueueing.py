@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
@@ -15,6 +15,7 @@ from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_of
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.payloads import encode_payload
+from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
@@ -33,6 +34,7 @@ from .inserting import insert_jobs
 from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order
+from .mistakes import warn_if_absorbed
 from .options import EnqueueOptions, aware
 from .privileges import has_insert_functions
 from .quotas import check_quotas
@@ -133,13 +135,22 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
 def _insert_or_find(job: NewJob) -> EnqueuedJob:
     if get_settings().quotas:
         check_quotas([job])
-    if (inserted := insert_one(job)) is not None:
-        return EnqueuedJob(inserted.id, job.job_name, created=True)
-    connection = connections[get_settings().database]
-    if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
-        return EnqueuedJob(holders[0].id, job.job_name, created=False)
+    with _savepoint_if_grouped(job):
+        if (inserted := insert_one(job)) is not None:
+            return EnqueuedJob(inserted.id, job.job_name, created=True)
+        connection = connections[get_settings().database]
+        if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
+            warn_if_absorbed([(job, holders[0].id)])
+            return EnqueuedJob(holders[0].id, job.job_name, created=False)
     # The holder finished between the two statements, or the key is shared.
     return _enqueue_traced([job])[0]
+
+
+def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
+    """Keep the caller's transaction usable after a grouped enqueue fails, as after a bulk one."""
+    if job.group_key and is_in_transaction(connections[alias := get_settings().database]):
+        return transaction.atomic(using=alias)
+    return nullcontext()
 
 
 def insert_one(job: NewJob) -> InsertedJob | None:
@@ -245,6 +256,7 @@ def _enqueue_all(prepared: list[NewJob], reservations: Sequence[NewJob]) -> list
         # Last, because jobs with keys aren't always inserted in the caller's order.
         if any(job.group_key or job.is_debounced for job in prepared):
             assign_positions(connections[alias], _in_group_order(prepared, enqueued))
+        warn_if_absorbed(zip(prepared, (one.id for one in enqueued), strict=True))
         return handles
 
 

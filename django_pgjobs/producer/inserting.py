@@ -12,6 +12,7 @@ from typing import Final
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
+from ..store.failures import noting_failure
 from ..store.keys import find_sharers, share_keys
 from .enqueued import EnqueuedJob, handle_of
 from .key_order import ContendedKeyError
@@ -77,7 +78,7 @@ def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[Enq
     has_ids = jobs[0].id is not None
     if not has_ids and len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs):
         # Django only wraps the errors of a cursor's own methods, which doesn't include COPY.
-        with connection.wrap_database_errors:
+        with noting_failure(connection), connection.wrap_database_errors:
             ids = copy_jobs(connection, jobs)
         return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
     # The statement for one job is cheaper to plan, but it refuses a key that may be shared.

@@ -28,7 +28,8 @@ from .batches import write_batch
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, new_job
 from .lookup import find_unique
-from .options import EnqueueOptions, EnqueueValues
+from .mistakes import sync_only
+from .options import EnqueueOptions, EnqueueValues, option_for
 from .routing import on_common_shard
 from .tenants import with_tenant_of
 
@@ -71,10 +72,11 @@ class JobRequest(Generic[P]):
         Raises:
             InvalidPayload: the arguments don't match the handler, or cannot be stored.
         """
-        arguments = self.definition.bind(args, kwargs)
+        arguments = self._bind(args, kwargs)
         row = new_job(self.definition, self.options, arguments)
         return PreparedJob(row, self.options.tenant is not None)
 
+    @sync_only("aenqueue")
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue a job in the transaction that is open on its database or shard.
 
@@ -84,13 +86,14 @@ class JobRequest(Generic[P]):
             InvalidPayload: the arguments don't match the handler, or cannot be stored.
                 Nothing was written; the transaction is usable.
         """
-        arguments = self.definition.bind(args, kwargs)
+        arguments = self._bind(args, kwargs)
         return enqueue_one(new_job(self.definition, self.options, arguments))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
         return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
 
+    @sync_only("afind")
     def find(self, /, **key: Any) -> EnqueuedJob | None:
         """Return the job with these ``unique_by`` arguments or this ``idempotency_key``, or None.
 
@@ -105,6 +108,17 @@ class JobRequest(Generic[P]):
     async def afind(self, /, **key: Any) -> EnqueuedJob | None:
         """Call ``find`` from async code."""
         return await sync_to_async(find_unique)(self.definition, self.options, key)
+
+    def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        try:
+            return self.definition.bind(args, kwargs)
+        except InvalidPayload as error:
+            known = self.definition.signature.parameters
+            options = filter(None, (option_for(name) for name in kwargs if name not in known))
+            example = ", ".join(f"{name}=..." for name in options)
+            if example and not any(one.kind is one.VAR_KEYWORD for one in known.values()):
+                error.args = (f"{error} To set options, call using({example}) on the job first.",)
+            raise
 
 
 class Job(JobRequest[P], Generic[P, R]):
@@ -149,6 +163,7 @@ class ContextJob(Job[P, R]):
         ) -> R: ...
 
 
+@sync_only()
 def enqueue(
     name: str, arguments: Mapping[str, Any] | None = None, **options: Unpack[EnqueueValues]
 ) -> EnqueuedJob:
@@ -172,6 +187,7 @@ def enqueue_copy(
     return enqueue_one(new_job(definition, checked, bound))
 
 
+@sync_only()
 def enqueue_many(jobs: Iterable[PreparedJob]) -> list[EnqueuedJob]:
     """Enqueue many jobs in one bulk insert. After an error, none of them is enqueued.
 
@@ -187,6 +203,7 @@ def enqueue_many(jobs: Iterable[PreparedJob]) -> list[EnqueuedJob]:
     return enqueue_all([_row_of(prepared) for prepared in jobs])
 
 
+@sync_only()
 def enqueue_batch(
     jobs: Iterable[PreparedJob],
     *,

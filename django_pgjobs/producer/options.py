@@ -27,7 +27,7 @@ from ..parsing import (
     short_repr,
 )
 from ..store.gates.dependencies import Dependency
-from ..suggestions import suggest
+from ..suggestions import SYNONYMS, suggest
 from .enqueued import Batch, EnqueuedJob
 
 MAX_KEY_BYTES: Final = 255
@@ -165,6 +165,12 @@ class EnqueueOptions:
         for name in _WANTS.keys() & changes.keys():
             changes[name] = _dependencies(name, changes[name])
         return dataclasses.replace(self, **changes)
+
+
+def option_for(name: str) -> str | None:
+    """Return the option of ``using`` that a name stands for, if any."""
+    option = SYNONYMS.get(name, name)
+    return option if option in EnqueueValues.__optional_keys__ else None
 
 
 def current_tenant(path: str | None) -> int:

@@ -9,6 +9,7 @@ from weakref import WeakKeyDictionary
 import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..store.failures import noting_failure
 from ..store.gates.admission import may_unblock
 from ..store.roles import may_call_insert, may_read_results, with_insert_functions
 
@@ -48,5 +49,5 @@ def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]]
     wrapper.ensure_connection()
     wrapper.validate_no_broken_transaction()
     # Not through Django, or a test's count of queries would depend on the tests before it.
-    with wrapper.wrap_database_errors:
+    with noting_failure(wrapper), wrapper.wrap_database_errors:
         return check(wrapper.connection)

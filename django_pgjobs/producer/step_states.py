@@ -6,8 +6,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from ..conf import get_connection
 from ..definitions.steps.values import Owner
 from ..shards import on_shard_of
+from ..store.failures import noting_failure
 
 if TYPE_CHECKING:
     from ..models.steps import JobStep
@@ -44,7 +46,7 @@ def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
     # Models aren't loaded yet when this module is imported.
     from ..models.steps import steps_with_status  # noqa: PLC0415
 
-    with on_shard_of(job_id):
+    with on_shard_of(job_id), noting_failure(get_connection()):
         return [
             _state_of(step, step.status) for step in steps_with_status(job_id).filter(**lookups)
         ]

@@ -20,6 +20,7 @@ from ..sql import read_all, statement
 from .connections.bounded import BoundedConnection
 from .connections.hidden_values import cursors_of
 from .connections.placeholders import NumberedCursor
+from .failures import noting_failure
 
 JobId = NewType("JobId", int)
 FenceToken = NewType("FenceToken", int)
@@ -58,7 +59,7 @@ def run(
         found = kept.execute(statement(name), params, binary=binary).fetchall()
         connection.idle_cursors[name] = kept
         return found
-    with cursor_of(connection) as cursor:
+    with noting_failure(connection), cursor_of(connection) as cursor:
         cursor.execute(statement(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
@@ -75,7 +76,7 @@ def fetch_rows(
     Raises:
         TypeError: the columns are not the fields of ``row_type``.
     """
-    with cursor_of(connection) as cursor:
+    with noting_failure(connection), cursor_of(connection) as cursor:
         cursor.execute(statement(name), params)
         names = tuple(column[0] for column in cursor.description)
         if names == _fields(row_type):
@@ -104,7 +105,7 @@ def fetch_value(connection: Executor, name: str, params: Mapping[str, Any]) -> A
 
 def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
-    with cursor_of(connection) as cursor:
+    with noting_failure(connection), cursor_of(connection) as cursor:
         cursor.execute(statement(name), params)
 
 

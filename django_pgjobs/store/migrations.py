@@ -5,25 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import cache, lru_cache
 from time import monotonic
-from typing import TYPE_CHECKING, Final
-
-from psycopg import errors
+from typing import TYPE_CHECKING
 
 from .connections.sessions import SessionOptions, connect
 from .execute import Executor, run
+from .failures import MISSING_SCHEMA
 from .outages import connection_of
 
 if TYPE_CHECKING:
     from django.db.migrations import Migration
-
-#: The errors about something that a migration can create.
-MISSING_SCHEMA: Final = (
-    errors.UndefinedColumn,
-    errors.UndefinedFunction,
-    errors.UndefinedObject,
-    errors.UndefinedTable,
-    errors.InvalidSchemaName,
-)
 
 
 def awaited_migration(chain: Iterable[BaseException]) -> str | None:
