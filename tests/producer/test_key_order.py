@@ -7,8 +7,8 @@ from datetime import timedelta
 from threading import Barrier
 
 import pytest
+from django.db import OperationalError, transaction
 from django.db import connection as django_connection
-from django.db import transaction
 from django.db.models import F
 
 from django_pgjobs import enqueue_batch, enqueue_many
@@ -302,3 +302,13 @@ def test_a_resubmitted_batch_does_not_wait_for_a_replace_of_its_callback(connect
         enqueue_batch([member], always=callback)
 
     assert ActiveJob.objects.count() == 2
+
+
+def test_a_locked_record_is_awaited_for_the_callers_lock_timeout(connection):
+    job = noop.using(idempotency_key="k", replace=True).prepare()
+
+    with connection.transaction(), transaction.atomic():
+        keep_latest(connection, [job.row], [0])
+        limit_lock_wait(django_connection, timeout="50ms")
+        with pytest.raises(OperationalError, match="lock timeout"):
+            enqueue_many([job])
