@@ -57,4 +57,4 @@ def _payload_for(tenant: int, job: NewJob) -> str:
         return job.payload
     arguments = decrypt_arguments(arguments, job_name=job.job_name, tenant_id=job.tenant_id)
     arguments = encrypt_arguments(arguments, names, job_name=job.job_name, tenant_id=tenant)
-    return encode(write_files(arguments, files_of(stored)))
+    return encode(stored | write_files(arguments, files_of(stored)))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.definitions.arguments.encryption import new_key
-from tests.releases.catalog import Release
+from tests.releases.catalog import RELEASES
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -48,7 +48,7 @@ RESULTS = "SELECT result FROM jobs_completed ORDER BY id"
 
 
 def test_an_old_worker_leaves_new_types_to_a_new_one(site, code_of, tmp_path):
-    old = code_of(Release("90d97cfa", 5, rolling=True))
+    old = code_of(next(one for one in RELEASES if one.format == 5))
     (tmp_path / "value_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
     site.settings = f"PGJOBS['ENCRYPTION_KEYS'] = [{new_key()!r}]"
