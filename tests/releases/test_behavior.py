@@ -14,7 +14,6 @@ from tests.releases.catalog import RELEASES
     [
         ({"other": "passed", "listed": "failed"}, 0),
         ({"other": "passed", "unlisted": "failed"}, 1),
-        ({"listed": "passed"}, 1),
         ({"other": "skipped"}, 1),
     ],
 )

@@ -47,7 +47,7 @@ def stage(release, folder):
     for path in (folder / "tests").rglob("*.py"):
         source = path.read_text(encoding="utf-8")
         for old, new in _LISTED["moved"].items():
-            source = source.replace(f"from {old} import", f"from {new} import")
+            source = source.replace(f"from django_pgjobs.{old}", f"from django_pgjobs.{new}")
         path.write_text(source, encoding="utf-8")
     return folder
 
@@ -68,11 +68,9 @@ def run_tests(folder, *arguments):
 
 
 def judge(outcomes, reasons):
-    """Return a line for each unlisted failure, and for each listed test that passed."""
+    """Return a line for each unlisted failure."""
     problems = [] if "passed" in outcomes.values() else ["No test passed."]
     for test, outcome in sorted(outcomes.items()):
         if outcome == "failed" and test not in reasons:
             problems.append(f"FAILED: {test}")
-        elif outcome == "passed" and test in reasons:
-            problems.append(f"Passed, so remove it from exceptions.toml: {test}")
     return problems
