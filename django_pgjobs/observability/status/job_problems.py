@@ -242,7 +242,7 @@ def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem
     """Yield a problem for each name whose jobs the workers requeue instead of running them."""
     for jobs in refused:
         if not (jobs.error_class or "").endswith(MigrationPending.__name__):
-            yield _unrunnable_jobs(jobs)
+            yield unrunnable_jobs_problem(jobs)
         elif jobs.age > _MIGRATE_WITHIN:
             yield _unmigrated_jobs(jobs)
 
@@ -266,7 +266,7 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
     )
 
 
-def _unrunnable_jobs(jobs: RefusedJobs) -> Problem:
+def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job is waiting for a worker that can run it.",
         "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",

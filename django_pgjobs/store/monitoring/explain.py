@@ -11,14 +11,15 @@ from ...sql import statement, statement_names
 from ..connections.placeholders import PLACEHOLDER
 
 #: Rare or optional statements that may scan a whole table: tenant moves, the count before a bulk
-#: action, deleting whole days of history, the final check of --until-empty, max_backlog, and the
-#: search for a Celery task whose send is in doubt.
+#: action, deleting whole days of history, the final check of --until-empty, max_backlog, the
+#: search for a Celery task whose send is in doubt, and the list of applied migrations.
 _MAY_READ_ALL = (
     "move/",
     "administer/count_unfinished_jobs",
     "maintain/lock_expired_history",
     "celery_tasks/find_sent_task",
     "claim/find_work_left",
+    "handlers/list_applied_migrations",
     "quotas/count_backlogs",
 )
 
