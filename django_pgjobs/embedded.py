@@ -38,11 +38,12 @@ from .exceptions import OperationError
 from .observability.database.schema import explain_unusable
 from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
+from .worker.monkey_patches import adapt_to_patches, explain_broken_threads, warn_of_patches
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.run.pool_sizes import warn_of_small_pools
-from .worker.startup import explain_monkey_patches, flush_each_line, note_embedding
+from .worker.startup import flush_each_line, note_embedding
 from .worker.watchdog import empty_context
 from .worker.worker import StopReason, Worker
 
@@ -119,9 +120,11 @@ class EmbeddedWorker:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
-        if problem := explain_monkey_patches():
+        if problem := explain_broken_threads():
             logger.error("the embedded worker cannot run jobs. %s", problem)
             return
+        adapt_to_patches()
+        warn_of_patches()
         flush_each_line()
         # These import the models, and wsgi.py imports this module before Django is set up.
         from .alerts.watcher import watchers_of  # noqa: PLC0415

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 from collections.abc import Callable, Generator
 from functools import cache
 from inspect import signature
@@ -43,6 +44,16 @@ def renew(used: psycopg.Connection[Any], adapters: AdaptersMap) -> psycopg.Conne
 def is_pooled(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection belongs to a pool. Django relies on the same attribute."""
     return bool(getattr(connection, "_pool", None))
+
+
+def wait_cooperatively() -> None:
+    """Make psycopg wait through the ``select`` module instead of in C, where no greenlet can run.
+
+    It does so by itself only for gevent, and only if it is imported after the patches.
+    """
+    waiting = psycopg.waiting
+    # eventlet removes poll().
+    waiting.wait = waiting.wait_poll if hasattr(select, "poll") else waiting.wait_select
 
 
 class TimedConnection(psycopg.Connection[Any]):

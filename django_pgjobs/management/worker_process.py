@@ -25,12 +25,13 @@ from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
 from ..observability.database.schema import first_line
 from ..terminal import log_to_stderr
+from ..worker.monkey_patches import adapt_to_patches, explain_broken_threads, warn_of_patches
 from ..worker.options import WorkerOptions, connections_needed
 from ..worker.pools.process import start_interpreter
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.run.pool_sizes import warn_of_small_pools
-from ..worker.startup import explain_monkey_patches, flush_each_line
+from ..worker.startup import flush_each_line
 from ..worker.supervisor import Supervisor
 from ..worker.watchdog import VitalThread
 from ..worker.worker import StopReason, Worker
@@ -99,8 +100,10 @@ def run_worker(
         CommandError: the tables are missing or outdated.
     """
     QueryMonitor(comments=options.settings.comment_queries).start()
+    # A job module may apply monkey patches.
+    registry.discover()
+    _require_threads()
     worker = Worker(options, registry)
-    _refuse_monkey_patches()
     flush_each_line()
     stopper = Stopper(worker)
     stopper.handle_signals()
@@ -122,8 +125,8 @@ def run_worker(
         needed = connections_needed(options, registry, maintains=maintains)
         warn_of_connections(settings, needed + len(watchers_of([settings])))
     warn_of_small_pools(options, registry)
-    # Again, because the job modules have been imported by now.
-    _refuse_monkey_patches()
+    adapt_to_patches()
+    warn_of_patches()
     # A burst worker may be gone before the reaper's grace period is over.
     is_maintained = _maintain_once(reached if maintains and options.until_empty else [], stopper)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
@@ -177,7 +180,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
     Raises:
         CommandError: the tables are missing or outdated.
     """
-    _refuse_monkey_patches()
+    _require_threads()
     text = _to_text(options)
 
     def start(number: int, lifeline: int) -> subprocess.Popen[bytes]:
@@ -216,8 +219,8 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
     )
 
 
-def _refuse_monkey_patches() -> None:
-    if problem := explain_monkey_patches():
+def _require_threads() -> None:
+    if problem := explain_broken_threads():
         raise CommandError(problem)
 
 

@@ -1,4 +1,4 @@
-"""Process startup: check the interpreter, and load the project in a child as its parent did.
+"""Process startup: load the project in a child as its parent did.
 
 A ``manage.py`` or ``wsgi.py`` may prepare things that a child doesn't inherit, such as import
 hooks. So the child runs that entry point too, and takes over where it would start a command or the
@@ -24,30 +24,15 @@ import django
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, ManagementUtility
 
+from .monkey_patches import is_patched
+
 #: Describes the entry point to a child, and is set only while that runs.
 _CHILD: Final = "DJANGO_PGJOBS_CHILD"
 
 _CONFIGURATIONS: Final = "configurations.importer"
 
-_PATCHERS: Final = {"gevent.monkey": "is_module_patched", "eventlet.patcher": "is_monkey_patched"}
-
 #: This process's entry point, if it isn't to be found on the stack.
 _entry_point: Final[dict[str, Any]] = {}
-
-
-def explain_monkey_patches() -> str | None:
-    """Return why a worker can't run in this interpreter, or None if it can."""
-    for module, function in _PATCHERS.items():
-        is_patched = getattr(sys.modules.get(module), function, None)
-        # Even with real threads, a timeout would be raised in the hub instead of the handler.
-        if is_patched and any(
-            map(is_patched, ("thread", "threading", "time", "socket", "select"))
-        ):
-            return (
-                f"{module} has patched the standard library, so timeouts could not interrupt "
-                "jobs. Run manage.py pgjobs_worker in a process without monkey patching."
-            )
-    return None
 
 
 def flush_each_line() -> None:
@@ -78,6 +63,9 @@ def child_environment() -> dict[str, str]:
             "The environment variable DJANGO_SETTINGS_MODULE is not set. A worker's child "
             "processes need it to load the settings."
         )
+    if is_patched() and "DJANGO_SETTINGS_MODULE" in os.environ:
+        # It would patch the child too, and only after Django has created its thread locals.
+        entry_point = {}
     has_importer = getattr(sys.modules.get(_CONFIGURATIONS), "installed", False)
     return {**os.environ, _CHILD: json.dumps([entry_point, has_importer])}
 

@@ -200,22 +200,67 @@ def test_a_threads_print_is_shown_while_the_worker_runs(project, connection):
     assert project.read_until("manage.py pgjobs_worker", "^ran:")[-1] == "ran: plain manage"
 
 
+GEVENT = "from gevent import monkey; monkey.patch_all({})\n".format
+EVENTLET = "import eventlet; eventlet.monkey_patch()\n"
+
+GREEN_JOBS = """
+from django.db import connection
+from django_pgjobs import job
+from django_pgjobs.exceptions import JobTimeout
+
+@job(max_attempts=1)
+def query():
+    connection.cursor().execute("SELECT")
+    coroutine.enqueue()
+
+@job(max_attempts=1)
+async def coroutine():
+    await spin.aenqueue()
+
+@job(timeout=1)
+def spin():
+    try:
+        while True:
+            abs(0)
+    except JobTimeout:
+        print("interrupted")
+"""
+
+
 @pytest.mark.parametrize(
-    ("file", "command"),
+    ("patch", "command"),
     [
-        ("manage.py", "manage.py pgjobs_worker"),
-        thorough("manage.py", "manage.py pgjobs_worker --processes 2"),
-        thorough("accounts/tasks.py", "manage.py pgjobs_worker --skip-checks"),
-        thorough("server.py", "server.py"),
+        (GEVENT(""), "manage.py pgjobs_worker"),
+        thorough(GEVENT(""), "manage.py pgjobs_worker --processes 1"),
+        thorough(GEVENT(""), "server.py"),
+        thorough(EVENTLET, "manage.py pgjobs_worker"),
     ],
+    ids=["gevent", "supervised", "embedded", "eventlet"],
 )
-def test_a_worker_refuses_monkey_patches(project, file, command):
-    patch = "from gevent import monkey; monkey.patch_all()\n"
-    project.write(file, patch + FILES.get(file, "from django_pgjobs import job"))
+def test_jobs_run_and_time_out_under_monkey_patches(project, connection, patch, command):
+    file = command.split()[0]
+    program = FILES[file].replace("signal.pause()", "import time; time.sleep(600)")
+    project.write(file, patch + program)
+    project.write("accounts/jobs.py", GREEN_JOBS)
+    connection.execute("SELECT pgjobs_enqueue('accounts.jobs.query')")
 
-    lines = project.read_until(command, "has patched|started")
+    lines = project.read_until(command, "^interrupted|cannot run")
 
-    assert "gevent.monkey has patched" in lines[-1], lines
+    assert lines[-1] == "interrupted", lines
+    # A supervisor's workers are not patched.
+    assert sum("has patched" in line for line in lines) == ("--processes" not in command)
+
+
+@pytest.mark.parametrize(
+    ("patch", "advice"), [(GEVENT(""), "first"), thorough(GEVENT("thread=False"), "queue=False")]
+)
+def test_a_worker_refuses_patches_that_break_threads(project, patch, advice):
+    project.write("accounts/tasks.py", patch + "from django_pgjobs import job")
+
+    lines = project.read_until("manage.py pgjobs_worker --skip-checks", "has patched|started")
+
+    assert lines[-1].startswith("CommandError"), lines
+    assert advice in lines[-1]
 
 
 @pytest.mark.thorough

@@ -15,6 +15,7 @@ from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome
 from ..attempts import SUSPECT_AFTER, Attempt
+from ..monkey_patches import has_green_threads
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.snapshots import Snapshot
@@ -210,7 +211,15 @@ class Routing:
 
 
 def _suits(definition: JobDefinition, default: str) -> str:
+    if _is_hindered_by_patches(definition):
+        return PROCESSES
     if definition.chunk is not None and default == PROCESSES:
         # A child process takes one job at a time, so it can't fill a chunk.
         default = THREADS
     return definition.pool or (ASYNC if definition.is_async else default)
+
+
+def _is_hindered_by_patches(definition: JobDefinition) -> bool:
+    needs_real_thread = definition.is_async or definition.effective_timeout is not None
+    # Celery's settings choose the pool of its tasks.
+    return needs_real_thread and not definition.is_foreign and has_green_threads()

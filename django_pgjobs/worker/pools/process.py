@@ -11,6 +11,7 @@ A child is a fresh Python interpreter that calls one function. The alternatives 
 from __future__ import annotations
 
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -27,6 +28,7 @@ from weakref import WeakSet
 from ...definitions.attempts.context import JobContext
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
+from ..monkey_patches import has_green_threads
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
 from ..startup import child_environment
@@ -116,6 +118,9 @@ class PoolProcess:
         self._crash_stack, child_crash_stack = os.pipe()
         self._dump, child_dump = os.pipe()
         self._commanding = threading.Lock()
+        # gevent and eventlet create non-blocking sockets.
+        os.set_blocking(self._jobs.fileno(), True)
+        os.set_blocking(child_jobs.fileno(), True)
         # A process that isn't reading must not block the thread that sends a command.
         os.set_blocking(self._commands.fileno(), False)
         os.set_blocking(self._crash_stack, False)
@@ -262,6 +267,9 @@ class PoolProcess:
 
     def _receive(self) -> Any:
         try:
+            if has_green_threads():
+                # Unlike a read, this lets the other greenlets run.
+                select.select([self._jobs], [], [])
             return decode(self._jobs.recv_bytes())
         except (EOFError, OSError, ValueError, LookupError, TypeError):
             # The last three mean that a handler wrote to our file descriptor.
