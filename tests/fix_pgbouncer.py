@@ -32,12 +32,12 @@ def pgbouncer() -> None:
 def pooler(pgbouncer: None, connection: psycopg.Connection) -> Pooler:
     """Return a function that runs a pooler in front of the test database.
 
-    Its argument is the number of server connections that all clients share.
+    Its arguments are the number of server connections that all clients share, and other settings.
     """
 
     @contextmanager
-    def pooler(size: int) -> Iterator[PgBouncer]:
-        settings = {"default_pool_size": size}
+    def pooler(size: int, **more: str | int) -> Iterator[PgBouncer]:
+        settings = {"default_pool_size": size, **more}
         with PgBouncer(url_of(connection), settings=settings).running() as running:
             yield running
 
@@ -74,9 +74,9 @@ def session_state(connection: psycopg.Connection) -> dict[str, list[str]]:
     queries = {
         "prepared": "SELECT name FROM pg_prepared_statements",
         "listening": "SELECT pg_listening_channels()",
-        # The pooler itself sets the name of each client.
+        # The pooler itself sets the name of each client. Each transaction resets the others.
         "set": "SELECT name FROM pg_settings WHERE source = 'session' "
-        "AND name <> 'application_name'",
+        "AND name <> 'application_name' AND name !~ '^transaction_(isolation|read_only)'",
         "locks": "SELECT objid::text FROM pg_locks WHERE locktype = 'advisory' "
         "AND pid = pg_backend_pid()",
         "temporary": "SELECT nspname FROM pg_namespace WHERE oid = pg_my_temp_schema()",

@@ -22,6 +22,7 @@ from ..adapters.asgiref import CALLER, find_sync_caller
 from ..conf import get_shards
 from ..definitions.attempts.context import running_job
 from ..definitions.attempts.persistence import outlast_outage, retry_write
+from ..store.connections.poolers import is_direct
 
 T = TypeVar("T")
 
@@ -81,8 +82,21 @@ def _new_connection(alias: str) -> BaseDatabaseWrapper:
     options = {**connection.settings_dict["OPTIONS"], "pool": None}
     if get_shards()[alias].settings.keeps_state:
         options["prepare_threshold"] = 1
+        _prepare_only_if_direct(connection)
     connection.settings_dict = {**connection.settings_dict, "OPTIONS": options, "AUTOCOMMIT": True}
     return connection
+
+
+def _prepare_only_if_direct(wrapper: BaseDatabaseWrapper) -> None:
+    """Look for a pooler on each connect, before the receivers of ``connection_created`` run."""
+    initialize = wrapper.init_connection_state
+
+    def check_and_initialize() -> None:
+        if not is_direct(wrapper.connection):
+            wrapper.connection.prepare_threshold = None
+        initialize()
+
+    wrapper.init_connection_state = check_and_initialize  # type: ignore[method-assign]
 
 
 @contextmanager

@@ -124,8 +124,8 @@ class PgJobsSettings:
     heartbeat_interval: timedelta = _HEARTBEAT
     #: Maximum time between two polls of an idle worker. New jobs wake it much sooner.
     poll_interval: timedelta = timedelta(seconds=1)
-    #: Whether producers wake idle workers with NOTIFY. Set to False behind a pooler in transaction
-    #: mode: workers then only poll, and they and maintenance leave no session state.
+    #: Whether producers wake idle workers with NOTIFY. If False, workers only poll and leave no
+    #: session state, as they do by themselves behind a pooler in transaction mode.
     listen: bool = True
     #: Alias for LISTEN: a direct connection to ``DATABASE`` that bypasses its pooler.
     listen_database: str | None = None
@@ -210,7 +210,7 @@ class PgJobsSettings:
 
     @property
     def keeps_state(self) -> bool:
-        """Whether connections to ``database`` may leave session state on the server."""
+        """Whether the settings allow session state. Each connection also looks for a pooler."""
         return self.listen and self.listen_database is None
 
     @property

@@ -38,7 +38,14 @@ _REFUSED_BY_STANDBY: Final = {
     ("XX000", "GetNewTransactionId"),
 }
 
+#: The signs that a pooler has changed to transaction mode under an open connection.
+LOST_STATE: Final = (
+    psycopg.errors.InvalidSqlStatementName,
+    psycopg.errors.DuplicatePreparedStatement,
+)
+
 _TRANSIENT: Final = (
+    *LOST_STATE,
     psycopg.OperationalError,  # timeouts, deadlocks, serialization failures
     psycopg.errors.CheckViolation,  # a partition was just attached
     psycopg.errors.UndefinedTable,  # a partition was just dropped, or migrations are running

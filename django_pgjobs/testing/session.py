@@ -13,6 +13,7 @@ from psycopg.types.datetime import TimestamptzLoader
 from ..conf import get_shards
 from ..store.connections.intervals import IntervalLoader
 from ..store.connections.placeholders import numbered
+from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import Session
 from .frozen_clock import on_frozen_clock
 
@@ -24,9 +25,9 @@ class CallersSession(Session):
         super().__init__(alias, "run_jobs")
         # This connects, and fails if the test isn't allowed to use the database.
         with connections[alias].cursor():
-            self._lent: Any = _LentConnection(
-                connections[alias].connection, keeps_state=get_shards()[alias].settings.keeps_state
-            )
+            lent = connections[alias].connection
+            keeps_state = get_shards()[alias].settings.keeps_state and is_direct(lent)
+            self._lent: Any = _LentConnection(lent, keeps_state=keeps_state)
 
     @property
     def connection(self) -> psycopg.Connection[Any]:

@@ -15,15 +15,15 @@ from tests.acceptance.jobs import gated, gated_in_transaction, quick, quick_pair
 from tests.fix_database import url_of
 from tests.fix_pgbouncer import session_state
 from tests.fix_workers import running_processes, wait_until
+from tools.pgbouncer import PgBouncer
 
 pytestmark = pytest.mark.process
 
 
 @pytest.fixture
 def pooled(pooled_url, connection, tmp_path):
-    """Start processes that share one server connection, and only poll."""
-    environment = {"PGJOBS_TEST_SETTINGS": json.dumps({"LISTEN": False})}
-    with running_processes(tmp_path, pooled_url, connection, environment) as processes:
+    """Start processes with the default settings that share one server connection."""
+    with running_processes(tmp_path, pooled_url, connection) as processes:
         yield processes
 
 
@@ -68,9 +68,11 @@ def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_pat
     assert pooled.status_of(held.id) == "cancelled"
     with psycopg.connect(pooled_url, autocommit=True, prepare_threshold=None) as client:
         assert session_state(client) == {}
+    assert pooled.value("SELECT idle_queues FROM job_workers") == []
     worker.send(signal.SIGTERM)
     assert worker.wait() == 0
-    assert "WARNING" not in worker.output()
+    (warning,) = (line for line in worker.output().splitlines() if "WARNING" in line)
+    assert "transaction mode" in warning
     pooled.check_invariants([job.id for job in jobs] + [held.id], quiet=False)
 
 
@@ -119,11 +121,25 @@ def test_a_worker_that_dies_loses_nothing(pooler, connection, tmp_path):
         processes.check_invariants(jobs)
 
 
-def test_a_worker_warns_of_an_unconfigured_pooler(pooled_url, connection, tmp_path):
-    with running_processes(tmp_path, pooled_url, connection) as processes:
-        worker = processes.worker()
+def test_a_worker_follows_a_pooler_from_session_to_transaction_mode(
+    pgbouncer, connection, tmp_path
+):
+    before = PgBouncer(url_of(connection), settings={"pool_mode": "session"})
+    after = PgBouncer(url_of(connection), settings={"default_pool_size": 1})
+    after.port, url = before.port, before.url(connection.info.dbname)
+    with running_processes(tmp_path, url, connection) as processes:
+        with before.running():
+            worker = processes.worker(durations={"POLL_INTERVAL": 300.0, "LEASE_DURATION": 60.0})
+            processes.wait_for_sleepers(1)
+            processes.wait_for_status(quick.enqueue().id, "completed")
+            assert "transaction mode" not in worker.output()
+        with after.running():
+            processes.wait_for_sleepers(0)
+            processes.wait_for_status(quick.enqueue().id, "completed")
 
-        assert "through a pooler" in worker.output()
+            wait_until(lambda: "transaction mode" in worker.output(), "the worker notices")
+            with psycopg.connect(url, autocommit=True, prepare_threshold=None) as client:
+                assert session_state(client) == {}
 
 
 @pytest.mark.essential

@@ -27,6 +27,7 @@ from ...conf import PgJobsSettings, first_shard, get_shards
 from ...definitions.arguments.encryption import decrypt_arguments, encrypt_arguments
 from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.sessions import Session, SessionOptions, connect_beside
+from ...store.connections.stateless import is_stateless
 from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -174,7 +175,7 @@ class _Reader(_OnDemand):
         super().__init__(self.subscriptions, listens=True)
 
     def _step(self, connection: psycopg.Connection[Any]) -> None:
-        if not bus_settings().listen:
+        if is_stateless(connection):
             sleep(_POLL_UNNOTIFIED)
         elif connection is self._listening:
             list(connection.notifies(timeout=_POLL_EVERY, stop_after=1))

@@ -11,6 +11,7 @@ from typing import Any, Final
 import psycopg
 
 from ...store.connections.sessions import Session
+from ...store.connections.stateless import is_stateless
 from ...store.maintenance.indexes import UnfitIndex, list_unfit_indexes, repair_index
 from ..service import Report
 
@@ -51,7 +52,8 @@ class Reindexer:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Start rebuilding the index that needs it most, unless a rebuild is in progress."""
-        if self._thread is not None and self._thread.is_alive():
+        # A rebuild can't run in a transaction, so its timeouts would pass to a pooler's clients.
+        if is_stateless(connection) or (self._thread is not None and self._thread.is_alive()):
             return Report()
         unfit = list_unfit_indexes(
             connection,
@@ -79,6 +81,8 @@ class Reindexer:
 
     def _rebuild(self, index: UnfitIndex) -> None:
         try:
+            if is_stateless(self.session.connection):
+                return
             size = repair_index(self.session.connection, index, lock_timeout=LOCK_TIMEOUT)
         except psycopg.Error as error:
             reason = str(error).partition("\n")[0]

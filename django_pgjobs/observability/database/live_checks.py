@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
@@ -13,7 +14,8 @@ from psycopg import errors, sql
 from ...conf import PgJobsSettings
 from ...definitions.registry import registry
 from ...store.connections.backends import read_pool_sizes
-from ...store.connections.sessions import Session, SessionOptions
+from ...store.connections.sessions import SessionOptions, connect
+from ...store.connections.stateless import is_stateless
 from ...store.maintenance.partitions import list_publications
 from ...store.maintenance.sequences import list_lagging_sequences
 from ...store.maintenance.upkeep import read_clock
@@ -45,15 +47,11 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
     if not settings.listen:
         return Check("listen", name, _("disabled; workers poll"), rule)
     alias = settings.listen_database or settings.database
-    session = Session(alias, "pgjobs doctor", SessionOptions.from_settings(settings))
-    channel = f"pgjobs_doctor_{secrets.token_hex(8)}"
-    try:
-        session.connection.execute(sql.SQL("LISTEN {}").format(sql.Identifier(channel)))
-        connection.execute("SELECT pg_notify(%s, '')", [channel])
-        timeout = LONGEST_WAIT.total_seconds()
-        arrives = bool(list(session.connection.notifies(timeout=timeout, stop_after=1)))
-    finally:
-        session.close()
+    options = replace(SessionOptions.from_settings(settings), keeps_state=True)
+    with connect(alias, "pgjobs doctor", options) as listener:
+        if is_stateless(listener) and not settings.listen_database:
+            return Check("listen", name, _("behind a pooler; workers poll"), rule)
+        arrives = not is_stateless(listener) and _is_notified(listener, connection)
     finding = Finding(
         _("The notifications that wake idle workers do not arrive."),
         _(
@@ -65,6 +63,13 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
     )
     now = _("working") if arrives else _("not working")
     return Check("listen", name, now, rule, () if arrives else (finding,))
+
+
+def _is_notified(listener: psycopg.Connection[Any], sender: psycopg.Connection[Any]) -> bool:
+    channel = f"pgjobs_doctor_{secrets.token_hex(8)}"
+    listener.execute(sql.SQL("LISTEN {}").format(sql.Identifier(channel)))
+    sender.execute("SELECT pg_notify(%s, '')", [channel])
+    return bool(list(listener.notifies(timeout=LONGEST_WAIT.total_seconds(), stop_after=1)))
 
 
 def _check_clock(connection: psycopg.Connection[Any]) -> Check:

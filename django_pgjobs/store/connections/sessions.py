@@ -13,14 +13,20 @@ from typing import Any, Final, Self
 import psycopg
 from django.db import connections
 from psycopg.pq import TransactionStatus
+from psycopg.pq.abc import PGconn
 
+from ...adapters.psycopg import take_libpq
 from ...conf import PgJobsSettings, get_shards
-from ..outages import is_unavailable
+from ..outages import LOST_STATE, is_unavailable
 from .backends import open_through_backend
 from .bounded import BoundedConnection
 from .inherited import track
 from .intervals import IntervalLoader
+from .poolers import has_own_session
 from .stateless import StatelessConnection, StatelessCursor, settings_statement
+
+#: Seconds that the test of a pooler's mode waits for a second server session.
+_PROBE_TIMEOUT: Final = 2.0
 
 #: Seconds to wait for a new connection.
 CONNECT_TIMEOUT: Final = 10
@@ -76,7 +82,7 @@ class SessionOptions:
     """Options of the connections of workers and maintenance.
 
     Attributes:
-        keeps_state: False behind a pooler in transaction mode.
+        keeps_state: whether to keep session state, unless a pooler in transaction mode is found.
         statement_timeout: the server's timeout for each statement.
         response_timeout: how long to wait for a response before the connection is closed.
     """
@@ -98,7 +104,7 @@ class SessionOptions:
         )
 
 
-#: For connections without a pooler.
+#: For connections that keep session state if they can.
 DIRECT: Final = SessionOptions()
 
 
@@ -110,7 +116,7 @@ class Session:
     Args:
         alias: the database alias to connect to.
         purpose: shown in ``pg_stat_activity.application_name``.
-        options: its timeouts, and whether it goes through a pooler.
+        options: its timeouts, and whether it may keep session state.
     """
 
     def __init__(self, alias: str, purpose: str, options: SessionOptions = DIRECT) -> None:
@@ -141,8 +147,9 @@ class Session:
         connection = self._connection
         if connection is None or connection.closed:
             return
+        is_idle = connection.info.transaction_status == TransactionStatus.IDLE
         # After a failover, reconnecting may reach the new primary.
-        if is_unavailable(error) or connection.info.transaction_status != TransactionStatus.IDLE:
+        if is_unavailable(error) or isinstance(error, LOST_STATE) or not is_idle:
             self.close()
 
     def close(self) -> None:
@@ -162,19 +169,11 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     role = given.get("assume_role")
     milliseconds = int(options.statement_timeout / timedelta(milliseconds=1))
     settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
-    libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
-    connection = BoundedConnection(libpq) if options.keeps_state else StatelessConnection(libpq)
-    if libpq.server_version >= _HAS_TRANSACTION_TIMEOUT:
+    connection = _open(alias, purpose, options)
+    if connection.info.server_version >= _HAS_TRANSACTION_TIMEOUT:
         # The other two timeouts bound our transactions, and a reindex needs longer.
         settings["transaction_timeout"] = "0"
-    connection.adapters.register_loader("interval", IntervalLoader)
-    connection.response_timeout = options.response_timeout.total_seconds()
-    connection.autocommit = True
-    connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
-    # Setting those two counted as a response, although nothing was sent.
-    connection.round_trip = 0.0
     if isinstance(connection, StatelessConnection):
-        connection.prepare_threshold = None
         connection.cursor_factory = StatelessCursor
         connection.settings = ({"role": role} if role else {}) | settings
     else:
@@ -188,6 +187,33 @@ def connect_beside(alias: str) -> BoundedConnection:
     """Open a connection for a question that a handler's own connection can't answer."""
     options = SessionOptions.from_settings(get_shards()[alias].settings)
     return connect(alias, "pgjobs inquiry", options)
+
+
+def _open(alias: str, purpose: str, options: SessionOptions) -> BoundedConnection:
+    def open_bare(timeout: float = _PROBE_TIMEOUT) -> BoundedConnection:
+        libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
+        return _wrap(BoundedConnection, libpq, timeout)
+
+    connection = open_bare(options.response_timeout.total_seconds())
+    try:
+        if options.keeps_state and has_own_session(connection, alias, open_bare):
+            return connection
+    except BaseException:
+        connection.close()
+        raise
+    return _wrap(StatelessConnection, take_libpq(connection), connection.response_timeout)
+
+
+def _wrap(kind: type[BoundedConnection], libpq: PGconn, timeout: float) -> BoundedConnection:
+    connection = kind(libpq)
+    connection.adapters.register_loader("interval", IntervalLoader)
+    connection.prepare_threshold = None
+    connection.response_timeout = timeout
+    connection.autocommit = True
+    connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+    # Setting those two counted as a response, although nothing was sent.
+    connection.round_trip = 0.0
+    return connection
 
 
 def _configure_session(

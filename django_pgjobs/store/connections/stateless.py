@@ -86,6 +86,11 @@ class StatelessConnection(BoundedConnection):
             yield
 
 
+def is_stateless(connection: psycopg.Connection[Any]) -> bool:
+    """Return whether other clients may get a connection's session, with any state left in it."""
+    return isinstance(connection, StatelessConnection)
+
+
 def execute_together(
     connection: psycopg.Connection[Any], statements: Sequence[Statement]
 ) -> list[list[tuple[Any, ...]]]:

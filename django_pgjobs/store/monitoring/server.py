@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
+from ..connections.poolers import read_backend as read_backend  # noqa: PLC0414
 from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
 from .transactions import read_now
 
@@ -69,11 +70,6 @@ def read_table_sizes(connection: Executor) -> list[TableSize]:
 def read_connection_limits(connection: Executor) -> list[ConnectionLimit]:
     """Return the connection limits. See sql/observe/read_connection_limits.sql."""
     return fetch_rows(connection, "observe/read_connection_limits", {}, ConnectionLimit)
-
-
-def read_backend(connection: Executor) -> int:
-    """Return the process id of the server's backend. See sql/observe/read_backend.sql."""
-    return int(fetch_value(connection, "observe/read_backend", {}))
 
 
 def can_reset_session(connection: Executor, *, pid: int) -> bool:

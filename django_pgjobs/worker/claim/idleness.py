@@ -25,7 +25,9 @@ import psycopg
 from psycopg import sql
 
 from ...store.claim import list_queues, mark_idle, wake_idle_workers
+from ...store.connections.poolers import is_transaction_pooled, report_pooler
 from ...store.connections.sessions import Session
+from ...store.connections.stateless import is_stateless
 from ..service_thread import ServiceThread
 from .context import ClaimContext
 
@@ -160,6 +162,7 @@ class Sleeper(IdleBackoff):
         Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
         Returns whether it was a long sleep that only the next poll has ended.
         """
+        self._follow_pooler()
         capacity, order = self._context.capacity, self._context.order
         free = capacity.with_free_slots(order.served)
         full = order.served - free
@@ -197,6 +200,15 @@ class Sleeper(IdleBackoff):
             if queues := list_queues(connection):
                 wake_idle_workers(connection, queues, count=1)
 
+    def _follow_pooler(self) -> None:
+        """Only poll while a pooler drops the notifications, and leave those to other workers."""
+        settings = self._context.settings
+        alias = settings.listen_database or settings.database
+        self._listens = settings.listen and not is_transaction_pooled(alias)
+        if not self._listens:
+            report_pooler(alias)
+            self.withdraw()
+
     def _mark(self, queues: frozenset[str]) -> None:
         connection, worker_id = self._context.session.connection, self._context.worker_id
         is_listed = mark_idle(connection, worker_id=worker_id, queues=queues)
@@ -231,6 +243,12 @@ class Listener(ServiceThread):
 
     def _step(self) -> None:
         connection = self._session.connection
+        if is_stateless(connection):
+            # A later connection may have a session of its own.
+            self._session.close()
+            self._wake("")
+            self._stopping.wait(_CHECK_EVERY)
+            return
         if connection is not self._listening:
             connection.execute(sql.SQL("LISTEN {}").format(sql.Identifier(self._channel)))
             self._listening = connection

@@ -1,0 +1,117 @@
+"""With the default settings, a connection finds out by itself whether it may keep state."""
+
+from __future__ import annotations
+
+import json
+from contextlib import ExitStack, closing, contextmanager
+
+import psycopg
+import pytest
+from django.db import connections
+
+from django_pgjobs.celery.connections import _new_connection
+from django_pgjobs.maintenance.bloat.reindexer import Reindexer
+from django_pgjobs.store.connections.sessions import Session, connect
+from django_pgjobs.store.connections.stateless import StatelessConnection
+from django_pgjobs.store.maintenance.upkeep import read_clock
+from django_pgjobs.testing import run_jobs
+from tests import factories
+from tests.fix_pgbouncer import session_state
+from tests.observability.test_behind_a_pooler import output_of
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def behind(pooler, connection, monkeypatch):
+    """Put a pooler in front of the default alias. Yield a function that connects a client."""
+
+    @contextmanager
+    def behind(size=1, **settings):
+        with pooler(size, **settings) as running, monkeypatch.context() as patch:
+            patch.setitem(connections["default"].settings_dict, "HOST", "127.0.0.1")
+            patch.setitem(connections["default"].settings_dict, "PORT", running.port)
+            connections["default"].close()
+            with ExitStack() as clients, closing(connections["default"]):
+                yield lambda name=connection.info.dbname: clients.enter_context(
+                    psycopg.connect(running.url(name), autocommit=True, prepare_threshold=None)
+                )
+
+    yield behind
+    assert keeps_state()
+
+
+def keeps_state():
+    with connect("default", "pgjobs test") as connection:
+        return not isinstance(connection, StatelessConnection)
+
+
+@pytest.mark.parametrize(("size", "round_robin"), [(1, 0), (3, 0), (2, 1), (3, 1)])
+def test_transaction_mode_is_detected_whichever_session_comes_next(behind, size, round_robin):
+    with behind(size, server_round_robin=round_robin) as client:
+        with ExitStack() as busy:
+            for _ in range(size):
+                busy.enter_context(client().transaction())
+
+        assert not keeps_state()
+
+
+def test_session_mode_keeps_state_until_the_pooler_restarts_in_transaction_mode(behind):
+    with behind(2, pool_mode="session"):
+        assert keeps_state()
+    with behind(2):
+        assert not keeps_state()
+
+
+def test_a_pooler_with_no_room_for_the_test_gets_no_state(behind):
+    with behind(max_client_conn=1):
+        assert not keeps_state()
+
+
+def test_a_session_adapts_when_it_loses_a_prepared_statement(behind, connection):
+    with (
+        behind(2, pool_mode="session", admin_users=connection.info.user) as client,
+        closing(Session("default", "pgjobs test")) as session,
+    ):
+        read_clock(session.connection)
+        client("pgbouncer").execute("SET pool_mode = 'transaction'")
+        read_clock(session.connection)
+        with client().transaction():
+            with pytest.raises(psycopg.errors.InvalidSqlStatementName) as raised:
+                read_clock(session.connection)
+            session.note_error(raised.value)
+
+            assert isinstance(session.connection, StatelessConnection)
+
+
+def test_commands_and_test_helpers_leave_nothing_in_the_pool(behind):
+    with behind() as client:
+        run_jobs()
+        output_of("pgjobs_maintain", "--once")
+        health = json.loads(output_of("pgjobs_health", "--json"))
+        doctor = json.loads(output_of("pgjobs_doctor", "--json"))
+
+        assert session_state(client()) == {}
+    assert "queues" in health
+    assert [one["findings"] for one in doctor["checks"] if one["id"] == "listen"] == [[]]
+
+
+def test_the_lasting_connection_of_a_celery_task_prepares_nothing(behind):
+    with behind() as client, closing(_new_connection("default")) as kept:
+        for _ in range(3):
+            read_clock(kept)
+
+        assert session_state(client()) == {}
+
+
+def test_no_index_is_rebuilt_through_a_pooler(behind, connection):
+    factories.pending_job()
+    connection.execute("ANALYZE jobs_active")
+    reindexer = Reindexer(session=Session("default", "pgjobs test"), least_bytes=0, entry_bytes=0)
+    with behind() as client, connect("default", "pgjobs test") as pooled:
+        assert not reindexer.run_once(pooled, batch_size=1).touched
+        # This connection is older than the pooler.
+        assert reindexer.run_once(connection, batch_size=1).touched
+        reindexer.wait()
+
+        assert session_state(client()) == {}
