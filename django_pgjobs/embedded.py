@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from functools import partial
 from importlib import import_module
 from multiprocessing.util import Finalize
 from types import FrameType
@@ -38,11 +39,10 @@ from .exceptions import OperationError
 from .observability.database.schema import explain_unusable
 from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
-from .worker.monkey_patches import adapt_to_patches, explain_broken_threads, warn_of_patches
+from .worker.monkey_patches import explain_broken_threads
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
-from .worker.run.pool_sizes import warn_of_small_pools
 from .worker.startup import flush_each_line, note_embedding
 from .worker.watchdog import empty_context
 from .worker.worker import StopReason, Worker
@@ -120,11 +120,11 @@ class EmbeddedWorker:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
+        # A job module may apply monkey patches.
+        registry.discover()
         if problem := explain_broken_threads():
             logger.error("the embedded worker cannot run jobs. %s", problem)
             return
-        adapt_to_patches()
-        warn_of_patches()
         flush_each_line()
         # These import the models, and wsgi.py imports this module before Django is set up.
         from .alerts.watcher import watchers_of  # noqa: PLC0415
@@ -141,12 +141,12 @@ class EmbeddedWorker:
         isolate_forks()
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
-        warn_of_small_pools(self.options, registry)
         served = self.options.served if self.maintains else []
         maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
         watchers = watchers_of(self.options.served)
         self._loops = [*maintainers, *watchers]
-        threads = [self._thread("pgjobs-embedded", self._work)]
+        work = partial(self._work, sends_alerts=bool(watchers))
+        threads = [self._thread("pgjobs-embedded", work)]
         threads += [self._thread("pgjobs-maintenance", one.run) for one in maintainers]
         threads += [self._thread("pgjobs-alerts", one.run) for one in watchers]
         with empty_scope():
@@ -198,11 +198,23 @@ class EmbeddedWorker:
                     return
         run()
 
-    def _work(self) -> None:
+    def _work(self, *, sends_alerts: bool) -> None:
+        # This imports the models too.
+        from .worker.startup_checks import StartupChecks  # noqa: PLC0415
+
         while not self._stopping.is_set():
             worker = self._worker = Worker(self.options, registry)
-            if self._stopping.is_set() or worker.run() is StopReason.ASKED:
-                return
+            checks = StartupChecks(
+                worker_id=worker.worker_id,
+                options=self.options,
+                maintains=self.maintains,
+                sends_alerts=sends_alerts,
+                may_sync=True,
+            )
+            checks.run(self.options.served)
+            with checks.checkups():
+                if self._stopping.is_set() or worker.run() is StopReason.ASKED:
+                    return
             logger.error("the embedded worker stopped unexpectedly and will be restarted")
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 

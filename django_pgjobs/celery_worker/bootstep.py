@@ -8,17 +8,19 @@ from typing import Any
 
 from celery import bootsteps, signals
 
-from ..alerts.watcher import alert_threads
+from ..alerts.watcher import alert_threads, watchers_of
 from ..celery import internals
 from ..celery.broker.options import TransportOptions
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
 from ..celery.transport import BrokerUnavailable
-from ..conf import get_settings
+from ..conf import PgJobsSettings, get_settings
 from ..management.preflight import wait_for_schemas
 from ..management.worker_process import maintenance_threads
 from ..sentry import protect_process
 from ..worker.forks import isolate_forks
+from ..worker.monkey_patches import adapt_to_patches
+from ..worker.startup_checks import StartupChecks
 from ..worker.worker import StopReason
 from .worker import CeleryWorker
 
@@ -40,6 +42,8 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
     def create(self, parent: Any) -> None:
         """Create the worker before Celery's strategies take hold of the pool's methods."""
         internals.WORKER.require()
+        # Celery's other steps may wait for the database before this one starts.
+        adapt_to_patches()
         self._worker = CeleryWorker(parent)
         # Not among the transport's own, or kombu would retry a send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)
@@ -53,11 +57,11 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         transport, pool = parent.connection.transport, self._worker.pool
         transport.worker, pool.wake = self._worker, transport.wake
         pool.release(lambda one: one.request is not None and one.request.time_start is None)
-        wait_for_schemas(self._worker.served, is_stopped=internals.is_worker_stopping)
+        reached = wait_for_schemas(self._worker.served, is_stopped=internals.is_worker_stopping)
         if self._running is None:
             internals.keep_sent_tasks(parent.pool)
             self._running = ExitStack()
-            self._start_threads(parent.app, self._running)
+            self._start_threads(parent.app, reached, self._running)
 
     def stop(self, parent: Any) -> None:
         """Requeue the jobs that won't start, without waiting for the running ones."""
@@ -69,13 +73,22 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         if self._running is not None:
             self._running.close()
 
-    def _start_threads(self, app: Any, running: ExitStack) -> None:
+    def _start_threads(self, app: Any, reached: list[PgJobsSettings], running: ExitStack) -> None:
         worker = self._worker
         # Celery forks whenever it replaces a child.
         isolate_forks()
         if not is_test_run():
+            checks = StartupChecks(
+                worker_id=worker.worker_id,
+                options=worker.options,
+                maintains=TransportOptions.parse(app.conf.broker_transport_options).maintain,
+                sends_alerts=bool(watchers_of(reached)),
+                celery_tasks=worker.tasks,
+            )
+            checks.run([] if internals.is_worker_stopping() else reached)
+            running.enter_context(checks.checkups())
             running.enter_context(alert_threads(worker.served))
-            if TransportOptions.parse(app.conf.broker_transport_options).maintain:
+            if checks.maintains:
                 running.enter_context(maintenance_threads(worker.served))
         worker.announce()
         thread = threading.Thread(target=self._run, name="pgjobs-worker", daemon=True)

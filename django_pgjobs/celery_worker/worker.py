@@ -44,7 +44,7 @@ class CeleryWorker(Worker):
 
     def __init__(self, consumer: Any) -> None:
         self._consumer = consumer
-        options = WorkerOptions(
+        self.options = options = WorkerOptions(
             queues={SETTLE_QUEUE: 1},
             is_strict=False,
             concurrency=1,
@@ -53,7 +53,8 @@ class CeleryWorker(Worker):
             settings=get_settings(),
         )
         self.served = options.served
-        super().__init__(options, _Tasks(consumer))
+        self.tasks = _Tasks(consumer)
+        super().__init__(options, self.tasks)
 
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""

@@ -1,9 +1,9 @@
-"""Startup checks of the commands: migrations, connection limits and declared schedules."""
+"""Wait for the database before a command starts, and check its tables."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from functools import partial
 from math import inf
@@ -11,22 +11,17 @@ from threading import Event, Thread
 from time import monotonic
 from typing import Final
 
-import psycopg
 from django.core.management.base import CommandError
-from django.db import DatabaseError, OperationalError, ProgrammingError, connections
+from django.db import OperationalError, ProgrammingError, connections
 
 from ..adapters.psycopg import TIMEOUTS
-from ..administration.cron.declared_schedules import compare
 from ..conf import PgJobsSettings
-from ..definitions.registry import Registry
 from ..observability.database.schema import (
     command_error_for,
     explain_unusable,
     first_line,
 )
-from ..shards import on_shard
-from ..store.connections.sessions import SessionOptions, connect
-from ..store.monitoring.server import ConnectionLimit, read_backend, read_connection_limits
+from ..worker.startup_checks import explain_shortage as explain_shortage  # noqa: PLC0414
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -39,12 +34,6 @@ _RESPONSE_TIMEOUT: Final = 60.0
 
 #: Seconds between checks for a signal.
 _POLL_EVERY: Final = 0.2
-
-_LIMITS = {
-    "server": "max_connections (minus the connections reserved for superusers)",
-    "database": "the CONNECTION LIMIT of the database",
-    "role": "the CONNECTION LIMIT of the role",
-}
 
 
 def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
@@ -97,57 +86,6 @@ def wait_for_schemas(
     return [settings for check, settings in checks.items() if check in reached]
 
 
-def warn_of_connections(settings: PgJobsSettings, needed: int) -> None:
-    """Warn if a pooler is in use, or a connection limit is below the worker's ``needed`` peak."""
-    if not settings.keeps_state:
-        # The worker is behind a pooler, whose limits the server doesn't know.
-        return
-    options = SessionOptions.from_settings(settings)
-    try:
-        with connect(settings.database, "pgjobs start", options) as connection:
-            if read_backend(connection) != connection.info.backend_pid:
-                logger.warning(_POOLED)
-                return
-            limits = read_connection_limits(connection)
-    except psycopg.Error as error:
-        logger.warning("Could not read the connection limits: %s", first_line(error))
-        return
-    for sentence in explain_shortage(needed, limits):
-        logger.warning(sentence)
-
-
-_POOLED: Final = (
-    "The database connection goes through a pooler. Session mode is fine. In transaction mode, "
-    "set PGJOBS['LISTEN'] = False or PGJOBS['LISTEN_DATABASE']."
-)
-
-
-def warn_of_other_schedules(alias: str, registry: Registry) -> None:
-    """Warn about schedules whose declaration differs from the database.
-
-    Schedules that exist only in the database are ignored, because they may come from newer code.
-    """
-    if not registry.schedules:
-        return
-    try:
-        with on_shard(alias):
-            changes = compare(registry)
-    except DatabaseError as error:
-        logger.info("Could not compare the schedules with the database: %s", first_line(error))
-        return
-    finally:
-        # The process doesn't otherwise use Django's connections, but call_command's caller may.
-        if not connections[alias].in_atomic_block:
-            connections[alias].close()
-    names = [*changes.created, *changes.changed, *changes.restored, *changes.taken]
-    if names:
-        logger.warning(
-            "Schedules differ between the code and the database: %s. If this is the latest code, "
-            "run manage.py migrate or pgjobs_schedules --sync.",
-            ", ".join(names),
-        )
-
-
 def _find_problem(alias: str, is_stopped: Callable[[], bool]) -> str | None:
     """Return why the tables can't be used. Return None if they can, or if stopped first.
 
@@ -179,14 +117,3 @@ def _pause(seconds: float, is_stopped: Callable[[], bool]) -> None:
     deadline = monotonic() + seconds
     while monotonic() < deadline and not is_stopped():
         Event().wait(_POLL_EVERY)
-
-
-def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str]:
-    """Return a message for each limit that leaves fewer than ``needed`` connections free."""
-    return [
-        f"The worker needs up to {needed} connections, but {_LIMITS[limit.holder]} allows "
-        f"{limit.allowed}, and {limit.in_use} are in use. Lower its concurrency, raise the limit, "
-        "or use a pooler."
-        for limit in limits
-        if needed > limit.allowed - limit.in_use
-    ]

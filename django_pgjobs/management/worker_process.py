@@ -25,19 +25,19 @@ from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
 from ..observability.database.schema import first_line
 from ..terminal import log_to_stderr
-from ..worker.monkey_patches import adapt_to_patches, explain_broken_threads, warn_of_patches
-from ..worker.options import WorkerOptions, connections_needed
+from ..worker.monkey_patches import explain_broken_threads
+from ..worker.options import WorkerOptions
 from ..worker.pools.process import start_interpreter
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
-from ..worker.run.pool_sizes import warn_of_small_pools
 from ..worker.startup import flush_each_line
+from ..worker.startup_checks import StartupChecks
 from ..worker.supervisor import Supervisor
 from ..worker.watchdog import VitalThread
 from ..worker.worker import StopReason, Worker
 from .autoreload import Reloader
 from .liveness import run_maintenance
-from .preflight import wait_for_schemas, warn_of_connections
+from .preflight import wait_for_schemas
 from .stop_signals import exit_process, handle_stop_signals, run_in_thread
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -121,17 +121,21 @@ def run_worker(
     )
     if stopper.is_stopped:
         exit_process(0)
-    for settings in reached:
-        needed = connections_needed(options, registry, maintains=maintains)
-        warn_of_connections(settings, needed + len(watchers_of([settings])))
-    warn_of_small_pools(options, registry)
-    adapt_to_patches()
-    warn_of_patches()
+    checks = StartupChecks(
+        worker_id=worker.worker_id,
+        options=options,
+        maintains=maintains,
+        sends_alerts=bool(watchers_of(reached)),
+        # A supervisor or a timer starts workers in production, whatever DEBUG says.
+        may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
+    )
+    checks.run(reached)
     # A burst worker may be gone before the reaper's grace period is over.
     is_maintained = _maintain_once(reached if maintains and options.until_empty else [], stopper)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
-    with maintenance_threads(options.served if maintains else []), alert_threads(options.served):
+    maintained = options.served if maintains else []
+    with maintenance_threads(maintained), alert_threads(options.served), checks.checkups():
         reason = run_in_thread(
             worker.run,
             is_stopping=lambda: worker.is_stopping,

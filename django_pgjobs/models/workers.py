@@ -27,6 +27,9 @@ class JobWorker(models.Model):
     release = models.TextField(_("release"), default="", blank=True)
     memory_bytes = models.BigIntegerField(_("memory"), default=0)
     is_draining = models.BooleanField(_("draining"), default=False)
+    schedule_owner = models.TextField(null=True)
+    unsynced_schedules = TextListField(null=True)
+    unsynced_since = models.DateTimeField(null=True)
 
     objects = AliasManager()
 

@@ -69,7 +69,9 @@ def pause_before_restart(failures: int, random: Random) -> float:
     return pause_after(failures, random, first=0.5, longest=LONGEST_RESTART_PAUSE)
 
 
-def describe(error: psycopg.Error) -> str:
+def describe(error: Exception) -> str:
     """Return an error's message without the row details, which may contain a payload."""
+    if not isinstance(error, psycopg.Error):
+        return str(error).partition("\n")[0]
     message = error.diag.message_primary or str(error).partition("\n")[0]
     return f"{message} ({error.sqlstate or type(error).__name__})"

@@ -113,6 +113,14 @@ groups:
         annotations:
           summary: Schedule {{ $labels.name }} keeps being skipped, because its last job has not finished.
 
+      - alert: SchedulesUnsynced
+        expr: pgjobs_problem{kind="unsynced_schedules"}
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Schedule {{ $labels.name }} differs between the code and the database. Run migrate.
+
       - alert: TargetMissed
         # Assumes a five-minute target. For another target, set le to one of the bucket bounds.
         expr: >

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import signal
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -11,7 +12,9 @@ from contextlib import contextmanager
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
+from django_pgjobs.worker.pools.process_runner import _signals_blocked
 from tests.fix_database import database
+from tests.fix_workers import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 
@@ -251,6 +254,16 @@ def test_jobs_run_and_time_out_under_monkey_patches(project, connection, patch, 
     assert sum("has patched" in line for line in lines) == ("--processes" not in command)
 
 
+def test_greenlets_that_start_children_in_turns_leave_no_signal_blocked():
+    first, second = _signals_blocked(), _signals_blocked()
+    first.__enter__()
+    second.__enter__()
+    first.__exit__(None, None, None)
+    second.__exit__(None, None, None)
+
+    assert not signal.pthread_sigmask(signal.SIG_SETMASK, ())
+
+
 @pytest.mark.parametrize(
     ("patch", "advice"), [(GEVENT(""), "first"), thorough(GEVENT("thread=False"), "queue=False")]
 )
@@ -261,6 +274,50 @@ def test_a_worker_refuses_patches_that_break_threads(project, patch, advice):
 
     assert lines[-1].startswith("CommandError"), lines
     assert advice in lines[-1]
+
+
+NIGHTLY = "from django_pgjobs import job\n@job(cron='0 3 * * *')\ndef nightly(): print('ran')\n"
+
+
+@pytest.mark.parametrize(
+    ("command", "debug", "syncs"),
+    [
+        ("manage.py pgjobs_worker --maintain", True, True),
+        thorough("manage.py pgjobs_worker --reload", True, True),
+        thorough("server.py", True, True),
+        thorough("server.py", False, False),
+        thorough("manage.py pgjobs_worker --maintain --processes 1", True, False),
+    ],
+)
+def test_only_development_servers_sync_schedules(project, connection, command, debug, syncs):
+    project.write("accounts/jobs.py", NIGHTLY)
+    project.write("plain.py", (project.folder / "plain.py").read_text() + f"\nDEBUG = {debug}")
+    connection.execute("SELECT pgjobs_enqueue('accounts.jobs.nightly')")
+
+    lines = project.read_until(command, "^ran")
+
+    assert connection.execute("SELECT count(*) FROM cron_schedules").fetchone() == (syncs,)
+    assert any("manage.py migrate" in line for line in lines) is not syncs
+
+
+@pytest.mark.thorough
+def test_a_worker_reports_a_schedule_that_was_not_migrated(project, connection):
+    project.write("accounts/jobs.py", NIGHTLY)
+    query = "SELECT 1 FROM job_workers WHERE unsynced_schedules = '{accounts.jobs.nightly}'"
+
+    with project.start("manage.py pgjobs_worker --maintain"):
+        wait_until(lambda: connection.execute(query).fetchone(), "the worker has compared")
+
+
+@pytest.mark.thorough
+def test_the_problem_of_a_schedule_that_a_rollback_left_names_migrate(project):
+    project.write("accounts/jobs.py", NIGHTLY)
+    project.run("manage.py pgjobs_schedules --sync")
+    project.write("accounts/jobs.py", JOBS)
+
+    output, _ = project.run("manage.py pgjobs_health")
+
+    assert re.search(r"nightly.*manage.py\s+migrate", output, re.S)
 
 
 @pytest.mark.thorough

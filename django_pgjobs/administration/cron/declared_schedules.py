@@ -1,7 +1,7 @@
 """Synchronize the schedules that are declared in code to the database, at deploy time.
 
-``migrate`` and ``pgjobs_schedules --sync`` do this. The maintenance process doesn't, because it
-may be running without the project's code, or with an older release.
+``migrate``, ``pgjobs_schedules --sync`` and development servers do this. Other processes only
+compare, because they may be running without the project's code, or with an older release.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def synchronize(registry: Registry) -> Changes:
         InvalidSchedule: a schedule's arguments are too large. Nothing is written.
     """
     alias = get_settings().database
-    synchronization = _Synchronization(registry, alias)
+    synchronization = _Synchronization(registry, alias, writes=True)
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
         return synchronization.run()
 
@@ -85,18 +85,27 @@ def synchronize(registry: Registry) -> Changes:
 @on_all_shards
 def compare(registry: Registry) -> Changes:
     """Return the changes that ``synchronize`` would make, without making them."""
-    alias = get_settings().database
-    synchronization = _Synchronization(registry, alias)
-    with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-        changes = synchronization.run()
-        transaction.set_rollback(True, using=alias)
-    return changes
+    return _Synchronization(registry, get_settings().database, writes=False).run()
+
+
+def list_unsynced(registry: Registry, *, with_taken: bool = False) -> list[str]:
+    """Return the names of the current shard's schedules that need a ``synchronize``.
+
+    Stored schedules of jobs that the registry lacks are left out: another worker may have them.
+    ``with_taken`` adds those whose name is in use, which synchronizing doesn't fix.
+    """
+    comparison = _Synchronization(registry, get_settings().database, writes=False)
+    changes = comparison.run()
+    leftovers = [row.name for row in comparison.undeclared if registry.peek(row.job_name)]
+    taken = changes.taken if with_taken else []
+    return sorted({*changes.created, *changes.changed, *changes.restored, *leftovers, *taken})
 
 
 class _Synchronization:
     """Create it outside the transaction, which a module that the registry imports could break."""
 
-    def __init__(self, registry: Registry, alias: str) -> None:
+    def __init__(self, registry: Registry, alias: str, *, writes: bool) -> None:
+        self._writes = writes
         self._registry = registry
         self._declared = {schedule.key: schedule for schedule in registry.schedules}
         self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
@@ -104,13 +113,11 @@ class _Synchronization:
         self._alias = alias
         self._owner = get_settings().schedule_owner
         self._changes = Changes()
+        self.undeclared: list[CronSchedule] = []
 
     def run(self) -> Changes:
-        """Write the differences."""
-        names = [name for name, _ in self._declared]
-        # The row locks serialize this with a maintenance process that is firing the schedules.
-        concerned = self._rows.select_for_update().filter(Q(owner=self._owner) | Q(name__in=names))
-        rows = {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
+        """Find the differences. Unless it ``writes`` them, this only reads, and locks no row."""
+        rows = self._read_rows()
         here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
         for key, schedule in sorted(here.items()):
             columns = _columns(schedule)
@@ -129,6 +136,14 @@ class _Synchronization:
                 else:
                     self._remove(row)
         return self._changes
+
+    def _read_rows(self) -> dict[tuple[str, int], CronSchedule]:
+        names = [name for name, _ in self._declared]
+        concerned = self._rows.filter(Q(owner=self._owner) | Q(name__in=names))
+        if self._writes:
+            # The row locks serialize this with a maintenance process that is firing the schedules.
+            concerned = concerned.select_for_update()
+        return {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
 
     def _find_former(
         self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
@@ -167,8 +182,9 @@ class _Synchronization:
         row = CronSchedule(
             name=name, tenant_id=tenant, owner=self._owner, **encrypted_columns(columns, tenant)
         )
-        # Two deploys may run at once.
-        self._rows.bulk_create([row], ignore_conflicts=True)
+        if self._writes:
+            # Two deploys may run at once.
+            self._rows.bulk_create([row], ignore_conflicts=True)
         self._changes.created.append(name)
 
     def _update(self, row: CronSchedule, columns: dict[str, Any]) -> None:
@@ -183,11 +199,14 @@ class _Synchronization:
         }
         if is_restored or changed & _TIMING:
             values |= {"active_since": Now(), "queued_slot_at": None, "problem": ""}
-        self._rows.filter(pk=row.pk).update(**values)
+        if self._writes:
+            self._rows.filter(pk=row.pk).update(**values)
         (self._changes.restored if is_restored else self._changes.changed).append(row.name)
 
     def _remove(self, row: CronSchedule) -> None:
-        self._rows.filter(pk=row.pk).update(removed_at=Now(), queued_slot_at=None)
+        self.undeclared.append(row)
+        if self._writes:
+            self._rows.filter(pk=row.pk).update(removed_at=Now(), queued_slot_at=None)
         self._changes.removed.append(row.name)
 
 

@@ -16,9 +16,10 @@ from ...maintenance.maintainer import Maintainer
 from ...observability.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
+from ...worker.startup_checks import check_connections, check_schedules
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
 from ..options import Overridable
-from ..preflight import wait_for_schemas, warn_of_other_schedules
+from ..preflight import wait_for_schemas
 from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
 
@@ -60,7 +61,7 @@ class Command(ParsingCommand):
 
 def _run_once(settings: PgJobsSettings) -> None:
     require_usable_schema(settings.database)
-    warn_of_other_schedules(settings.database, registry)
+    check_schedules(settings.database)
     failed = Maintainer.from_settings(settings, registry).run_once()
     if failed:
         errors = [f"{name}: {first_line(error)}" for name, error in failed.items()]
@@ -89,7 +90,8 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
     reached = wait_for_schemas(shards, is_stopped=lambda: first.is_stopping)
     if not first.is_stopping:
         for settings in reached:
-            warn_of_other_schedules(settings.database, registry)
+            check_connections(settings)
+            check_schedules(settings.database)
         run_in_thread(
             run,
             is_stopping=lambda: first.is_stopping,

@@ -1,4 +1,4 @@
-"""The doctor's live checks: notifications, clock skew, schema, sequences, publications, pools."""
+"""The doctor's live checks: those that need a connection, such as notifications and schema."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ from ...store.maintenance.partitions import list_publications
 from ...store.maintenance.sequences import list_lagging_sequences
 from ...store.maintenance.upkeep import read_clock
 from ...store.monitoring.schema import Drift, find_drift
+from ...store.monitoring.workers import list_unsynced_schedules
 from ..durations import duration
+from ..status.site_problems import unsynced_schedules_problem
 from .findings import Check, Finding, Step
 
 #: A notification normally arrives within milliseconds.
@@ -38,6 +40,7 @@ def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) ->
         _check_sequences(connection),
         _check_publications(connection, settings),
         _check_pools(settings),
+        _check_schedules(connection, settings),
     ]
 
 
@@ -210,4 +213,15 @@ def _check_pools(settings: PgJobsSettings) -> Check:
         ", ".join(f"{alias}: {size}" for alias, size in sizes.items()) or _("no pool"),
         _("it is smaller than a worker's number of threads"),
         tuple(findings),
+    )
+
+
+def _check_schedules(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Check:
+    unsynced = list_unsynced_schedules(connection, lost_after=settings.lease_duration)
+    return Check(
+        "schedules",
+        _("Schedules"),
+        _("not in sync") if unsynced else _("no lasting difference"),
+        _("they differ from the workers' code for longer than a deploy"),
+        tuple(Finding(one.text, one.detail) for one in map(unsynced_schedules_problem, unsynced)),
     )

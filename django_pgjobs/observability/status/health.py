@@ -36,8 +36,10 @@ from ...store.monitoring.transactions import read_now, read_only
 from ...store.monitoring.undone import list_expired_jobs
 from ...store.monitoring.workers import (
     UnresponsiveWorker,
+    UnsyncedSchedules,
     Vitals,
     list_unresponsive_workers,
+    list_unsynced_schedules,
     read_vitals,
 )
 from ...store.pauses import JobPauseState, read_job_pauses
@@ -62,6 +64,7 @@ from .lateness import (
     read_blocked,
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
+from .plain_values import breaker_as_dict, queue_as_dict, schedule_as_dict
 from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
@@ -73,6 +76,7 @@ from .site_problems import (
     problems_of_partitions,
     tenant_move_problem,
     unresponsive_worker_problem,
+    unsynced_schedules_problem,
 )
 from .stalls import Stalls, read_stalls, with_stalls
 from .stuck_problems import blocked_problem, missing_job_problem
@@ -94,6 +98,7 @@ class Symptoms:
         vitals: the state of the workers and the maintenance process.
         strays: for each history table, the rows in its default partition; None if that is missing.
         late: schedules that are overdue or cannot fire, the most overdue first.
+        unsynced: schedules that differ between the workers' code and the database.
         breakers: the circuit breakers that jobs declare.
         held: the jobs that each breaker blocks, by breaker name.
         dead: recently dead jobs, grouped by error, muted or not.
@@ -115,6 +120,7 @@ class Symptoms:
     vitals: Vitals
     strays: dict[str, int | None]
     late: list[LateSchedule]
+    unsynced: list[UnsyncedSchedules]
     breakers: list[BreakerState]
     held: dict[str, HeldJobs]
     dead: list[DeadJobs]
@@ -174,6 +180,7 @@ class Symptoms:
             *problems_of_maintenance(self.vitals),
             *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
+            *map(unsynced_schedules_problem, self.unsynced),
             *problems_of_breakers(self.breakers, self.held, backlog.failures),
             *problems_of_partitions(self.strays, self.vitals),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
@@ -228,18 +235,18 @@ class Health(Symptoms):
                 {"queue": queue, "oldest_blocked_age_seconds": age.total_seconds()}
                 for queue, age in self.blocked_for.items()
             ],
-            "queues": [_queue_as_dict(queue) for queue in self.queues],
+            "queues": [queue_as_dict(queue) for queue in self.queues],
             "vitals": dataclasses.asdict(self.vitals)
             | {"strays": sum(rows or 0 for rows in self.strays.values())},
             "strays": self.strays,
             "breakers": [
-                _breaker_as_dict(breaker) | {"held": self.held_by(breaker).jobs}
+                breaker_as_dict(breaker) | {"held": self.held_by(breaker).jobs}
                 for breaker in self.breakers
             ],
             "limits": [{"limit": name, "waiting": jobs} for name, jobs in self.waiting.items()],
             "epochs": dataclasses.asdict(self.epochs)
             | {"live": self.epochs.epoch - self.epochs.epoch_low + 1 + self.epochs.kept},
-            "late_schedules": [_schedule_as_dict(schedule) for schedule in self.late],
+            "late_schedules": [schedule_as_dict(schedule) for schedule in self.late],
         }
 
 
@@ -266,6 +273,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 for table in PARTITIONED
             },
             late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
+            unsynced=list_unsynced_schedules(connection, lost_after=settings.lease_duration),
             # There can be many per-key breakers, so leave out the closed ones.
             breakers=[
                 breaker
@@ -361,38 +369,3 @@ def _read_dead_jobs(
 
 def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
     return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
-
-
-def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:
-    return {
-        "schedule": schedule.name,
-        "tenant": schedule.tenant_id,
-        "due_at": schedule.due_at.isoformat(),
-        "late_by_seconds": schedule.late_by.total_seconds(),
-        "problem": schedule.problem,
-    }
-
-
-def _breaker_as_dict(breaker: BreakerState) -> dict[str, Any]:
-    return {
-        "breaker": breaker.name,
-        "state": breaker.state,
-        "reason": breaker.reason,
-        "successes": breaker.successes,
-        "failures": breaker.failures,
-    }
-
-
-def _queue_as_dict(queue: QueueState) -> dict[str, Any]:
-    age = queue.oldest_pending_age
-    return {
-        "queue": queue.queue_name,
-        "is_paused": queue.is_paused,
-        "pending": queue.pending,
-        "running": queue.running,
-        "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
-        "target_seconds": queue.target.total_seconds(),
-        "tenants": queue.tenants,
-        "workers": queue.workers,
-        "slots": queue.slots,
-    }

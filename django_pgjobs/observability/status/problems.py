@@ -86,6 +86,7 @@ class Kind(StrEnum):
     CANCELLED_DEPENDENTS = "cancelled_dependents"
     LATE_SCHEDULE = "late_schedule"
     SKIPPED_SCHEDULE = "skipped_schedule"
+    UNSYNCED_SCHEDULES = "unsynced_schedules"
     OVERDUE_JOBS = "overdue_jobs"
     DATABASE = "database"
     PARTITIONS = "partitions"

@@ -17,7 +17,12 @@ from ...store.maintenance.database_state import DatabaseState, ServerState
 from ...store.monitoring.gates import HeldJobs
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import Failures
-from ...store.monitoring.workers import OVERDUE_AT_MOST, UnresponsiveWorker, Vitals
+from ...store.monitoring.workers import (
+    OVERDUE_AT_MOST,
+    UnresponsiveWorker,
+    UnsyncedSchedules,
+    Vitals,
+)
 from ...store.schedules import LateSchedule
 from ..database.findings import grouped
 from ..database.server_checks import STALE_AFTER, check_locks, check_server
@@ -126,6 +131,19 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
         name=schedule.name,
         is_error=True,
         age=None if schedule.problem else schedule.late_by,
+    )
+
+
+def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
+    return describe(
+        _("Schedules differ between the workers' code and the database: %(names)s.")
+        % {"names": _first_of(schedules.names)},
+        _("Run manage.py migrate with the current code, and restart workers that run other code."),
+        kind=Kind.UNSYNCED_SCHEDULES,
+        key=key_of(Kind.UNSYNCED_SCHEDULES, schedules.owner),
+        subject=Subject.SCHEDULE,
+        name=schedules.names[0],
+        age=schedules.age,
     )
 
 

@@ -244,7 +244,9 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
     )
     return describe(
         text % {"schedule": name.schedule, "name": name.job_name, "count": name.schedules},
-        _("Change the schedule's job, or pause or delete the schedule."),
+        _("If the code no longer declares it, as after a rollback, run manage.py migrate.")
+        if name.is_declared
+        else _("Change the schedule's job, or pause or delete the schedule."),
         renamed_job_advice(name.job_name),
         kind=Kind.UNKNOWN_JOB,
         key=key_of("job", name.job_name),

@@ -138,6 +138,8 @@ class ScheduledName:
     job_name: str
     schedule: str
     schedules: int
+    #: Whether any of them comes from code.
+    is_declared: bool
 
 
 def list_blocked_jobs(

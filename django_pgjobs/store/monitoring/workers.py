@@ -1,4 +1,4 @@
-"""Whether the workers and the maintenance process are alive."""
+"""Whether the workers and the maintenance process are alive, and what the workers report."""
 
 from __future__ import annotations
 
@@ -6,10 +6,13 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from ..execute import Executor, fetch_row, fetch_rows
+from ..execute import Executor, WorkerId, execute, fetch_row, fetch_rows
 
 #: Where the count of overdue jobs stops.
 OVERDUE_AT_MOST: Final = 1_000
+
+#: The time that a deploy may take between ``migrate`` and its first new worker, in either order.
+LONGEST_DEPLOY: Final = timedelta(minutes=5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +54,31 @@ class Vitals:
     leader_id: str | None
     expired_leases: int
     overdue: int
+
+
+@dataclass(frozen=True, slots=True)
+class UnsyncedSchedules:
+    """The schedules of the codebase ``owner`` that have differed from the database for ``age``."""
+
+    owner: str
+    names: list[str]
+    age: timedelta
+
+
+def record_unsynced_schedules(
+    connection: Executor, names: list[str], *, worker_id: WorkerId, owner: str
+) -> None:
+    """Store a worker's comparison. See sql/observe/record_unsynced_schedules.sql."""
+    params = {"worker_id": worker_id, "owner": owner, "names": names}
+    execute(connection, "observe/record_unsynced_schedules", params)
+
+
+def list_unsynced_schedules(
+    connection: Executor, *, lost_after: timedelta
+) -> list[UnsyncedSchedules]:
+    """Return differences that outlast a deploy. See sql/observe/list_unsynced_schedules.sql."""
+    params = {"lost_after": lost_after, "longer_than": LONGEST_DEPLOY}
+    return fetch_rows(connection, "observe/list_unsynced_schedules", params, UnsyncedSchedules)
 
 
 def list_unresponsive_workers(

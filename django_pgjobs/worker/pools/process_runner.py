@@ -339,8 +339,10 @@ def _signals_blocked() -> Iterator[None]:
     This protects a child during startup, before it can install its own signal handlers. The
     mask is restored, because receivers of ``job_finished`` in this thread may start programs too.
     """
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})
+    stops = {signal.SIGTERM, signal.SIGINT}
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, stops)
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        # Greenlets share one mask, so setting the old one could restore another's block for good.
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, stops - mask)

@@ -127,10 +127,19 @@ def test_two_workers_mingle_gossip_and_both_run_a_broadcast(app, start, noted):
 def test_commands_and_events_pass_a_pooler(app, start, processes, pooler):
     with pooler(3) as running, monitoring(app) as event:
         processes.database_url = running.url(processes.connection.info.dbname)
-        worker = start("a@shop", "gevent", LISTEN=False)
+        worker = start("a@shop", "gevent")
         ask(app, "enable_events")
 
         result = tasks.add.delay(1, 2)
 
         assert event(type="task-succeeded", uuid=result.id)["result"] == "3"
+        assert worker.output().count("transaction mode") == 1
         worker.kill()
+
+
+@pytest.mark.thorough
+def test_listening_for_commands_does_not_block_the_eventlet_pool(app, start):
+    worker = start("a@shop", "eventlet")
+
+    assert list(ask(app, "ping")) == ["a@shop"]
+    worker.kill()

@@ -1,0 +1,156 @@
+"""The startup checks of every kind of worker: plain, supervised, embedded and Celery's.
+
+They only warn. A worker waits for its database and checks the tables before it gets here.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from threading import Event, Thread
+from typing import Final
+
+import psycopg
+from django.conf import settings as django_settings
+from django.db import DatabaseError, connections
+
+from ..administration.cron.declared_schedules import list_unsynced, synchronize
+from ..conf import PgJobsSettings
+from ..definitions.registry import Registry, registry
+from ..shards import on_shard
+from ..store.connections.poolers import is_direct, report_pooler
+from ..store.connections.sessions import SessionOptions, connect
+from ..store.connections.stateless import is_stateless
+from ..store.execute import WorkerId
+from ..store.monitoring.server import ConnectionLimit, read_connection_limits
+from .checkups import Checkup
+from .monkey_patches import adapt_to_patches, warn_of_patches
+from .options import WorkerOptions, connections_needed
+from .outages import describe
+from .run.pool_sizes import warn_of_small_pools
+from .watchdog import empty_context, run_aside
+
+logger = logging.getLogger("django_pgjobs")
+
+#: Seconds for which a locked table or an unresponsive server may delay the start.
+_LONGEST_CHECK: Final = 10.0
+
+_LIMITS = {
+    "server": "max_connections (minus the connections reserved for superusers)",
+    "database": "the CONNECTION LIMIT of the database",
+    "role": "the CONNECTION LIMIT of the role",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartupChecks:
+    """The checks of one worker.
+
+    Attributes:
+        maintains: Whether its process also runs maintenance.
+        sends_alerts: Whether its process also watches for problems.
+        may_sync: Whether it is a development server if ``DEBUG`` is on, and syncs the schedules.
+        celery_tasks: The jobs that it runs, if it runs them in Celery's pool.
+    """
+
+    worker_id: WorkerId
+    options: WorkerOptions
+    maintains: bool
+    sends_alerts: bool
+    may_sync: bool = False
+    celery_tasks: Registry | None = None
+
+    def run(self, reached: Sequence[PgJobsSettings]) -> None:
+        """Check the process, and the databases that have been ``reached``."""
+        # Here, because a module may have to be imported in the main thread.
+        registry.discover()
+        adapt_to_patches()
+        if self.celery_tasks is None:
+            warn_of_patches()
+            warn_of_small_pools(self.options, registry)
+        for settings in reached:
+            run_aside(self._check_database, settings, within=_LONGEST_CHECK)
+
+    @contextmanager
+    def checkups(self) -> Iterator[None]:
+        """During a block, keep checking what can only be judged over time."""
+        stopping = Event()
+        for settings in self.options.served:
+            run = Checkup(settings, registry, self.worker_id, maintains=self.maintains).run
+            Thread(
+                target=run, args=[stopping], name="pgjobs-checkup", daemon=True, **empty_context()
+            ).start()
+        try:
+            yield
+        finally:
+            stopping.set()
+
+    def _check_database(self, settings: PgJobsSettings) -> None:
+        jobs = registry if self.celery_tasks is None else self.celery_tasks
+        needed = connections_needed(self.options, jobs, maintains=self.maintains)
+        check_connections(settings, needed + self.sends_alerts)
+        check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
+
+
+def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:
+    """Log a pooler, or warn if a connection limit is below a worker's ``needed`` peak."""
+    # The server doesn't know the limits of a pooler.
+    if not settings.keeps_state:
+        return
+    alias = settings.database
+    try:
+        with connect(alias, "pgjobs start", SessionOptions.from_settings(settings)) as connection:
+            if is_stateless(connection):
+                report_pooler(alias)
+            elif not is_direct(connection):
+                logger.info("Database %r is reached through a pooler in session mode.", alias)
+            elif needed:
+                for sentence in explain_shortage(needed, read_connection_limits(connection)):
+                    logger.warning(sentence)
+    except psycopg.Error as error:
+        logger.warning("Could not read the connection limits: %s", describe(error))
+
+
+def check_schedules(alias: str, *, syncs: bool = False) -> None:
+    """Warn about schedules whose declaration differs from the database. ``syncs`` writes them."""
+    try:
+        with on_shard(alias):
+            if syncs:
+                _sync_schedules()
+            names = list_unsynced(registry, with_taken=True)
+    except Exception as error:
+        logger.warning("Could not compare the schedules with the database: %s", describe(error))
+        return
+    finally:
+        # The process doesn't otherwise use Django's connections, but call_command's caller may.
+        for connection in connections.all(initialized_only=True):
+            if not connection.in_atomic_block:
+                connection.close()
+    if names:
+        logger.warning(
+            "Schedules differ between the code and the database: %s. If this is the latest code, "
+            "run manage.py migrate or pgjobs_schedules --sync.",
+            ", ".join(names),
+        )
+
+
+def _sync_schedules() -> None:
+    try:
+        if changes := synchronize(registry):
+            logger.info("Synced the schedules, because DEBUG is on: %s", changes)
+    except DatabaseError as error:
+        # A worker's role may only read them.
+        logger.info("Could not sync the schedules: %s", describe(error))
+
+
+def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str]:
+    """Return a message for each limit that leaves fewer than ``needed`` connections free."""
+    return [
+        f"The worker needs up to {needed} connections, but {_LIMITS[limit.holder]} allows "
+        f"{limit.allowed}, and {limit.in_use} are in use. Lower its concurrency, raise the limit, "
+        "or use a pooler."
+        for limit in limits
+        if needed > limit.allowed - limit.in_use
+    ]
