@@ -1,6 +1,7 @@
 """Handlers that log, query, hold locks and start programs and tasks until they are interrupted.
 
 A case's programs and tasks hold a shared lock on its file, which shows whether any still runs.
+Those that it shares must instead survive, which the next jobs check.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import logging
 import subprocess
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 
@@ -28,7 +30,9 @@ LONG = 120
 LOCK_CLASS = 4711
 
 lock = threading.Lock()
-tasks = set()
+#: What each running case has started for later jobs to use, by its file.
+shared_programs = {}
+shared_tasks = {}
 
 
 def query(sql):
@@ -65,6 +69,17 @@ def long_query():
     query(f"SELECT pg_sleep({LONG})")
 
 
+async def serve(asked):
+    await asked.wait()
+    await sync_to_async(short_query)()
+
+
+def take_all(shared):
+    with suppress(KeyError):
+        while True:
+            yield shared.popitem()[1]
+
+
 class Work:
     """The behavior of one case's handler."""
 
@@ -82,6 +97,10 @@ class Work:
             self.programs.append(subprocess.Popen(self.command))
         self.programs[0].poll()
 
+    def share_program(self):
+        if self.file not in shared_programs:
+            shared_programs[self.file] = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+
     def wait_for_program(self):
         subprocess.run(self.command, check=False, timeout=self.random.choice([None, LONG]))
 
@@ -95,6 +114,7 @@ class Work:
             in_transaction,
             lock_session,
             self.start_program,
+            self.share_program,
         ]
         long = [long_query, lambda: in_transaction(long_query), self.wait_for_program]
         self.file.with_suffix(".started").touch()
@@ -132,8 +152,11 @@ class Work:
                 self.react(error)
 
     async def arun(self):
-        tasks.add(task := asyncio.create_task(self.hold_file()))
-        task.add_done_callback(tasks.discard)
+        self.task = asyncio.create_task(self.hold_file())
+        # In the other pools, the event loop ends with the attempt.
+        if self.context.queue == "async":
+            asked = asyncio.Event()
+            shared_tasks[self.file] = asked, asyncio.create_task(serve(asked))
         while self.goes_on():
             try:
                 for pause, action in self.actions():
@@ -185,10 +208,16 @@ def next_job():
     hold_lock()
     in_transaction()
     subprocess.run(["true"], check=True)
+    for program in take_all(shared_programs):
+        program.communicate()
+        assert program.returncode == 0, "a shared program was killed"
 
 
 async def async_next_job():
     await sync_to_async(next_job)()
+    for asked, task in take_all(shared_tasks):
+        asked.set()
+        await task
 
 
 @job(queue="async", max_attempts=1)

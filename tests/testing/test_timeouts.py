@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import multiprocessing
-import signal
-import subprocess
 import time
 from contextlib import suppress
 
 import pytest
 
 from django_pgjobs import Cancel, Retry, Snooze, keep_partial_work
-from django_pgjobs.definitions.attempts.timeouts import has_timed_out, uninterruptible
+from django_pgjobs.definitions.attempts.timeouts import has_timed_out
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import PATIENCE
 
 pytestmark = pytest.mark.django_db
 
@@ -144,26 +140,3 @@ def test_a_lock_of_logging_is_released_after_a_timeout(outcome_of):
 
     with pytest.raises(RuntimeError):
         log_handler.release()
-
-
-@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-def test_only_the_programs_of_the_attempt_are_killed(outcome_of):
-    programs = []
-    child = multiprocessing.get_context("fork").Process(target=hang, daemon=True)
-
-    @uninterruptible
-    def start():
-        programs.append(subprocess.Popen(["cat"], stdin=subprocess.PIPE))
-        child.start()
-
-    def handler():
-        start()
-        hang()
-
-    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
-        outcome_of(handler)
-
-    programs[0].communicate()
-    child.join(PATIENCE)
-    assert programs[0].returncode == child.exitcode == -signal.SIGKILL
-    assert other.returncode == 0

@@ -46,7 +46,7 @@ from ..run.connection_cleanup import QueryMonitor
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
-from ..run.leftovers import end_leftovers, has_untracked
+from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
 from ..run.snapshots import Snapshot, take_snapshot
 from ..startup import run_in_project
@@ -237,7 +237,7 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
-            has_leftovers = attempt.is_cut_short and has_untracked(threads)
+            has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
             self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory, has_leftovers))
         stop_reusing()
         if extension:

@@ -31,10 +31,10 @@ from ..attempts import Attempt
 from ..run.connection_cleanup import (
     clean_connections,
     close_connections,
-    is_cut_off,
     needs_cleaning,
     share_connections,
 )
+from ..run.origins import is_fenced
 from ..run.reporting import errors_logged, log_aside
 from ..watchdog import VitalThread, stack_of_thread
 
@@ -183,8 +183,8 @@ class Lane(Executor):
 def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
     """Keep the end of one attempt from breaking the connections under another one's call."""
     for connection in connections:
-        connection.pgjobs_attempt = None
-    if is_cut_off(attempt.running):
+        connection.pgjobs_origin = None
+    if is_fenced(attempt.running):
         close_connections()
 
 

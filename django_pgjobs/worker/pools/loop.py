@@ -16,7 +16,7 @@ from typing import Any, Final
 from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
 from ..run.endings import released
-from ..run.leftovers import create_task
+from ..run.origins import create_task
 from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import stack_of_task

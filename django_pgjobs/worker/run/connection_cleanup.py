@@ -35,7 +35,6 @@ from psycopg.pq import TransactionStatus
 
 from ...conf import get_shards
 from ...definitions.attempts.context import JobContext, running_job
-from ...exceptions import LeaseLost
 from ...store.connections.placeholders import NumberedCursor
 from ...store.monitoring.jobs import comment_of
 from ...store.outages import is_unavailable
@@ -47,6 +46,7 @@ from .connection_reuse import (
     outlasts_reset,
 )
 from .connection_watch import label_transaction, may_use_replica, watch_connection
+from .origins import Origin, check_not_fenced, fence
 from .reporting import errors_logged, log
 
 _FAILED: Final = "Could not clean up the database connections of a job"
@@ -56,9 +56,6 @@ _SPOILED: Final = 0.0
 
 #: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
 _watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
-
-#: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
-_fenced: Final = WeakValueDictionary[int, JobContext]()
 
 #: Seconds to wait for the server to accept the cancellation of a query.
 _CANCEL_WITHIN: Final = 5.0
@@ -120,7 +117,7 @@ def clean_connections() -> None:
         # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
-            connection.pgjobs_attempt = None  # type: ignore[attr-defined]
+            connection.pgjobs_origin = None  # type: ignore[attr-defined]
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue
@@ -207,7 +204,7 @@ def cut_off(job: JobContext) -> None:
     Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
     go on with the query of a killed process.
     """
-    _fenced[id(job)] = job
+    fence(job)
     for wrapper in _used_by(job):
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
@@ -222,8 +219,9 @@ def cancel_queries(job: JobContext) -> None:
 
 
 def _used_by(job: JobContext) -> list[Any]:
-    wrappers, key = [reference() for reference in _watched.valuerefs()], (job.id, job._fence_token)
-    return [one for one in wrappers if getattr(one, "pgjobs_attempt", None) == key]
+    wrappers = [reference() for reference in _watched.valuerefs()]
+    used = [(one, getattr(one, "pgjobs_origin", None)) for one in wrappers]
+    return [one for one, origin in used if origin and origin.is_in(job)]
 
 
 def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
@@ -252,21 +250,6 @@ def _cancel_query(connection: Any) -> bool:
         with suppress(psycopg.Error):
             connection.cancel_safe(timeout=_CANCEL_WITHIN)
     return is_active
-
-
-def is_cut_off(job: JobContext) -> bool:
-    """Return whether ``cut_off`` was called for an attempt."""
-    return id(job) in _fenced
-
-
-def check_not_cut_off(job: JobContext) -> None:
-    """Raise LeaseLost if ``cut_off`` was called for an attempt."""
-    if _fenced and is_cut_off(job):
-        raise LeaseLost(
-            f"This attempt of job {job.id} has ended, so it cannot run queries or programs.",
-            job_id=job.id,
-            fence_token=job._fence_token,
-        )
 
 
 _SETS_STATE: Final = re.compile(
@@ -343,9 +326,9 @@ class QueryMonitor:
         token = may_use_replica.set(connection.autocommit and not is_ours)
         try:
             connection.pgjobs_is_querying = True
-            connection.pgjobs_attempt = job.id, job._fence_token
+            connection.pgjobs_origin = Origin(job.id, job._fence_token)
             # Last, so that cut_off() either sees this query or prevents it.
-            check_not_cut_off(job)
+            check_not_fenced(job)
             return execute(sql, params, many, context)
         except Error as error:
             _note_error(connection, error)

@@ -23,11 +23,8 @@ import asyncio
 import decimal
 import sys
 from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
 from contextvars import copy_context
 from datetime import timedelta
-from functools import partial
-from subprocess import Popen
 from time import perf_counter
 from typing import Any, Self, TypeVar
 
@@ -54,15 +51,13 @@ from .deadlines import Alarm, Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .interrupts import release_logging_locks
-from .leftovers import aend_leftovers, end_leftovers, kill_programs, programs_killed
+from .leftovers import aend_leftovers, end_leftovers
 from .phases import Chunk, Ended, Phases
+from .programs import kill_programs, waits_ended
 from .reporting import areport, asend, report, send, sentry_scope
-from .stacks import is_inside
 from .starts import begin, needs_start, record_starts
 
 T = TypeVar("T")
-
-_WAITS_FOR_PROGRAM = (Popen.wait.__code__, Popen.communicate.__code__)
 
 
 class Execution(Phases):
@@ -234,7 +229,7 @@ class Execution(Phases):
             self._watch,
             timeout.total_seconds(),
             is_wanted=lambda: not context._is_cut_short,
-            around=partial(_wait_ended, context),
+            around=lambda thread_id: waits_ended(context),
         )
         try:
             with deadline:
@@ -339,11 +334,6 @@ class AsyncExecution(Phases):
                 await aend_leftovers(attempt.running)
                 set_running_job(None)
             attempt.end_leftovers = end_leftovers
-
-
-def _wait_ended(context: JobContext, thread_id: int) -> AbstractContextManager[None]:
-    """Kill the programs of a thread that waits for one: it can't see an exception until then."""
-    return programs_killed(context) if is_inside(thread_id, *_WAITS_FOR_PROGRAM) else nullcontext()
 
 
 def _clean_up(attempt: Attempt) -> None:

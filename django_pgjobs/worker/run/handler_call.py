@@ -34,7 +34,9 @@ from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze
 from .connection_cleanup import cancel_queries
-from .leftovers import create_task, kill_programs
+from .origins import create_task
+from .programs import kill_awaited_programs, kill_programs
+from .sharing import middleware_in_use
 from .stacks import task_noted
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -96,9 +98,14 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 
     def end_calls() -> None:
         # asgiref waits for the sync_to_async calls that the handler was cancelled in.
+        rounds = 0
         while not has_returned.wait(0.05):
-            kill_programs(context)
             cancel_queries(context)
+            kill_awaited_programs(context)
+            rounds += 1
+            # At doubling intervals, because it is expensive and the call may never return.
+            if rounds.bit_count() == 1:
+                kill_programs(context)
 
     async def run() -> Any:
         if (loop := asyncio.get_running_loop()).get_task_factory() is None:
@@ -257,6 +264,7 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
         adapted = _adapt(chain, chain_is_async, is_async_here)
         middleware = _make(factory, adapted, path)
         if middleware is not None:
+            middleware_in_use[path, is_async] = middleware
             chain, chain_is_async = middleware, is_async_here
     return None if chain is innermost else _adapt(chain, chain_is_async, is_async)
 

@@ -15,6 +15,7 @@ import logging
 import sys
 import threading
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
@@ -47,6 +48,8 @@ uninterruptible(logging.Handler.handle)
 uninterruptible(threading.Condition.__enter__)
 uninterruptible(threading.Condition.__exit__)
 uninterruptible(Popen.poll)
+# An executor that other jobs use would lose track of a process.
+uninterruptible(ProcessPoolExecutor.submit)
 # Django would lose track of the transaction, and a handler that goes on would lose its writes.
 uninterruptible(Atomic.__enter__)
 uninterruptible(Atomic.__exit__)
