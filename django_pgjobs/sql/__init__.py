@@ -7,10 +7,18 @@ what the statement promises, comments between its parts say why they are as they
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from importlib.resources import files
+from typing import Final
 
 from .expansion import FOLDER, expand
+
+#: The functions that fail on a standby, or would have their effect on the wrong server.
+_NEEDS_PRIMARY: Final = re.compile(
+    r"\b(nextval|setval|set_config|pg_notify|pg_\w*advisory\w+|pgjobs_advance_\w+)\("
+)
+_LOOKS_LIKE_WRITE: Final = re.compile(r"\b(INSERT|UPDATE|DELETE)\b")
 
 
 def statement_names() -> list[str]:
@@ -47,4 +55,18 @@ def statement(name: str) -> str:
         FileNotFoundError: there is no such statement.
     """
     source = files(__name__).joinpath(f"{name}.sql").read_text(encoding="utf-8")
-    return f"/* pgjobs {name.rpartition('/')[2]} */ {expand(source)}"
+    return f"/* pgjobs {name.rpartition('/')[2]} */ {_marked_if_write(expand(source))}"
+
+
+def _marked_if_write(text: str) -> str:
+    """Keep a read/write-splitting proxy from sending a SELECT with side effects to a standby.
+
+    It sees a locking clause, in a part that PostgreSQL never runs. The statement itself can't have
+    that clause if it aggregates or reads a sequence.
+    """
+    if _LOOKS_LIKE_WRITE.search(text) or not _NEEDS_PRIMARY.search(text):
+        return text
+    mark = "on_primary AS (SELECT FOR UPDATE)"
+    if start := re.match(r"WITH (RECURSIVE )?", text):
+        return f"{start[0]}{mark}, {text[start.end() :]}"
+    return f"WITH {mark} {text}"

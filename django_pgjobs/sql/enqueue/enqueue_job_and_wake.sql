@@ -28,3 +28,5 @@ FROM pgjobs_insert_job(
     %(scheduled_at)s::timestamptz, %(delay)s::interval, %(expires_at)s::timestamptz, %(expires_in)s::interval,
     %(idempotency_key)s::text, %(key_gate)s::text, %(group_key)s::text
 ) AS job
+-- Locks nothing, but tells a read/write-splitting proxy that this is a write.
+FOR UPDATE

@@ -16,3 +16,5 @@ SELECT pgjobs_insert_plain_job(
     statement_timestamp(), %(job_name)s::text, %(queue)s::text, %(tenant_id)s::bigint, %(payload)s::jsonb,
     %(payload_version)s::smallint, %(max_attempts)s::integer, %(meta)s::jsonb
 ) AS id, statement_timestamp() AS created_at
+-- Locks nothing, but tells a read/write-splitting proxy that this is a write.
+FOR UPDATE

@@ -52,7 +52,10 @@ def repair_index(
     milliseconds = int(lock_timeout / timedelta(milliseconds=1))
     verb = "DROP" if index.is_leftover else "REINDEX"
     with connection.cursor() as cursor:
-        cursor.execute("SELECT set_config('lock_timeout', %s, false)", [str(milliseconds)])
+        # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
+        cursor.execute(
+            "SELECT set_config('lock_timeout', %s, false) FOR UPDATE", [str(milliseconds)]
+        )
         # Quoted by the server, see list_unfit_indexes.
         cursor.execute(sql.SQL(f"{verb} INDEX CONCURRENTLY {{}}").format(sql.SQL(index.name)))
         cursor.execute("SELECT pg_relation_size(to_regclass(%s))", [index.name])

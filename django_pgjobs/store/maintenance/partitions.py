@@ -283,5 +283,8 @@ def _match_parent(
 def _ddl_cursor(connection: psycopg.Connection[Any], lock_timeout: timedelta) -> Iterator[Any]:
     milliseconds = int(lock_timeout / timedelta(milliseconds=1))
     with connection.transaction(), connection.cursor() as cursor:
-        cursor.execute("SELECT set_config('lock_timeout', %s, true)", [str(milliseconds)])
+        # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
+        cursor.execute(
+            "SELECT set_config('lock_timeout', %s, true) FOR UPDATE", [str(milliseconds)]
+        )
         yield cursor
