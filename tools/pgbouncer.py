@@ -1,32 +1,24 @@
 """A private PgBouncer in transaction mode, for tests.
 
-The program is the one on the path, or else Debian's package, unpacked beside the fetched servers
-and not installed: nothing on the machine changes, and no service starts.
-
 PgBouncer refuses to run as root, so it switches to ``nobody`` after reading its files. Its
 clients need the password of the server, as it does itself.
 """
 
 from __future__ import annotations
 
-import fcntl
-import os
-import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from time import monotonic, sleep
 from typing import Final
 from urllib.parse import urlsplit
 
-from tools.machine import LOOPBACK, accepts_connections, free_port
-from tools.postgres_binaries import account, home, is_root
+from tools.debian import ProgramError, find_program, serving
+from tools.machine import LOOPBACK, free_port
+from tools.postgres_binaries import account, is_root
 
 #: PgBouncer and those of its libraries that a small Debian may lack.
 PACKAGES: Final = ("pgbouncer", "libc-ares2", "libevent-2.1-7")
-PATIENCE_SECONDS: Final = 30
 
 DEFAULTS: Final[Mapping[str, str | int]] = {
     "pool_mode": "transaction",
@@ -40,8 +32,7 @@ DEFAULTS: Final[Mapping[str, str | int]] = {
 }
 
 
-class PgBouncerError(Exception):
-    """PgBouncer could not be found, fetched or started."""
+PgBouncerError = ProgramError
 
 
 class PgBouncer:
@@ -77,8 +68,8 @@ class PgBouncer:
             users = Path(directory) / "users"
             users.write_text(f'"{self._server.username}" "{self._server.password or ""}"\n')
             configuration.write_text(self._configuration(users))
-            with log.open("wb") as stream, _watched(configuration, stream.fileno()) as watcher:
-                self._wait_until_it_listens(watcher, log)
+            program, environment = find_pgbouncer()
+            with serving([program, str(configuration)], environment, port=self.port, log=log):
                 yield self
 
     def _configuration(self, users: Path) -> str:
@@ -91,92 +82,7 @@ class PgBouncer:
             "[pgbouncer]\n" + "".join(f"{key} = {value}\n" for key, value in settings.items())
         )
 
-    def _wait_until_it_listens(self, watcher: subprocess.Popen[bytes], log: Path) -> None:
-        deadline = monotonic() + PATIENCE_SECONDS
-        while not accepts_connections(self.port):
-            if watcher.poll() is not None or monotonic() > deadline:
-                raise PgBouncerError(f"PgBouncer did not start:\n{log.read_text()}")
-            sleep(0.02)
-
-
-@contextmanager
-def _watched(configuration: Path, output: int) -> Iterator[subprocess.Popen[bytes]]:
-    """Run PgBouncer under a shell that stops it when this process exits."""
-    program, environment = find_pgbouncer()
-    # Reads end-of-file when the last writer is gone, which is this process.
-    script = 'exec 3<&0; "$0" "$1" 3<&- & pid=$!; { cat <&3; kill $pid; } & wait $pid'
-    watcher = subprocess.Popen(
-        ["sh", "-c", script, program, str(configuration)],
-        stdin=subprocess.PIPE,
-        stdout=output,
-        stderr=output,
-        env=environment,
-        # An interrupt from the keyboard must not reach it.
-        start_new_session=True,
-    )
-    try:
-        yield watcher
-    finally:
-        watcher.communicate()
-
 
 def find_pgbouncer() -> tuple[str, dict[str, str]]:
-    """Return the program and the environment it runs in, fetching it if needed.
-
-    Raises:
-        PgBouncerError: it cannot be fetched or does not run.
-    """
-    path = os.pathsep.join([os.environ.get("PATH", os.defpath), "/usr/sbin"])
-    environment = {"PATH": path}
-    program = shutil.which("pgbouncer", path=path)
-    if program is None:
-        tree = _fetched()
-        program = str(tree / "usr/sbin/pgbouncer")
-        libraries = (str(path.parent) for path in tree.glob("usr/lib/*/libcares.so.2"))
-        environment["LD_LIBRARY_PATH"] = os.pathsep.join(libraries)
-    done = subprocess.run(
-        [program, "--version"], check=False, capture_output=True, text=True, env=environment
-    )
-    if done.returncode != 0:
-        raise PgBouncerError(f"{program} does not run on this machine:\n{done.stderr}")
-    return program, environment
-
-
-def _fetched() -> Path:
-    target = home() / "pgbouncer"
-    target.parent.mkdir(parents=True, exist_ok=True)
-    with (target.parent / "pgbouncer.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not target.exists():
-            _fetch(target)
-    return target
-
-
-def _fetch(target: Path) -> None:
-    if shutil.which("apt-get") is None:
-        raise PgBouncerError("There is no pgbouncer on the path. Install it.")
-    with tempfile.TemporaryDirectory(dir=target.parent) as work:
-        if not _download(Path(work)):
-            # A fresh machine has no list of packages.
-            _run("apt-get", "update", "--quiet")
-            if not _download(Path(work)):
-                raise PgBouncerError(
-                    f"The packages {', '.join(PACKAGES)} could not be fetched. Install pgbouncer."
-                )
-        tree = Path(work) / "tree"
-        for package in Path(work).glob("*.deb"):
-            _run("dpkg-deb", "--extract", str(package), str(tree))
-        # A single step, so that an interrupted download leaves nothing behind.
-        tree.rename(target)
-
-
-def _download(directory: Path) -> bool:
-    command = ["apt-get", "download", "--quiet", "--option=APT::Sandbox::User=root", *PACKAGES]
-    done = subprocess.run(command, check=False, capture_output=True, cwd=directory)
-    return done.returncode == 0 and len(list(directory.glob("*.deb"))) == len(PACKAGES)
-
-
-def _run(*command: str) -> None:
-    done = subprocess.run(command, check=False, capture_output=True, text=True)
-    if done.returncode != 0:
-        raise PgBouncerError(f"{' '.join(command)} failed:\n{done.stderr}")
+    """Return the program and the environment it runs in. See ``find_program``."""
+    return find_program("pgbouncer", PACKAGES)

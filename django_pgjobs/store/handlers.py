@@ -142,6 +142,14 @@ def is_session_working(
     return any(fetch_values(connection, "handlers/is_session_working", params))
 
 
+def cancel_orphaned_query(
+    connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
+) -> bool:
+    """Return whether the session still exists. See sql/handlers/cancel_orphaned_query.sql."""
+    params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
+    return bool(fetch_values(connection, "handlers/cancel_orphaned_query", params))
+
+
 def end_orphaned_session(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_values
+from .connections.pgpool import PGPOOL_COMMENT
+from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
 from .monitoring.jobs import comment_of
 
 
@@ -37,7 +39,29 @@ def report_inspection(
     execute(connection, "finish/report_inspection", params)
 
 
-def end_sessions(connection: Executor, job_id: int, *, since: datetime) -> None:
-    """End the queries and transactions of a handler. See sql/administer/end_sessions.sql."""
+@dataclass(frozen=True, slots=True)
+class BusySession:
+    """A session in which a handler has a query or a transaction."""
+
+    pid: int
+    is_cancelled: bool
+    is_in_transaction: bool
+
+
+def cancel_job_queries(connection: Executor, job_id: int, *, since: datetime) -> list[BusySession]:
+    """Cancel the queries of a handler. See sql/administer/cancel_job_queries.sql."""
+    refresh_activity(connection)
     params = {"comment": comment_of(job_id), "since": since}
+    return fetch_rows(connection, "administer/cancel_job_queries", params, BusySession)
+
+
+def end_sessions(connection: Executor, job_id: int, pids: list[int]) -> None:
+    """End the transactions of a handler. See sql/administer/end_sessions.sql."""
+    refresh_activity(connection)
+    params = {"pids": pids, "comment": comment_of(job_id), "pgpool_comment": PGPOOL_COMMENT}
     execute(connection, "administer/end_sessions", params)
+
+
+def refresh_activity(connection: Executor) -> None:
+    """Forget what was read from pg_stat_activity. See sql/administer/refresh_activity.sql."""
+    execute(connection, "administer/refresh_activity", {})

@@ -144,6 +144,22 @@ def test_a_query_is_cancelled_but_its_session_is_kept(connection, other):
     other.execute("SELECT 1")
 
 
+def test_a_transaction_that_outlasts_its_cancelled_query_is_terminated(connection, other):
+    job, pid = factories.running_job(), other.info.backend_pid
+    waits_for = "SELECT wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = %s"
+    # An error after a savepoint releases no earlier lock.
+    other.execute("BEGIN; SELECT pg_advisory_xact_lock(1); SAVEPOINT inner_block")
+
+    with ThreadPoolExecutor(1) as thread:
+        query = thread.submit(other.execute, f"{comment_of(job.id)} SELECT pg_sleep({PATIENCE})")
+        wait_until(lambda: connection.execute(waits_for, [pid]).fetchone()[0], "the query runs")
+        operations.force_stop(job, run_again=True)
+        assert isinstance(query.exception(), psycopg.errors.QueryCanceled)
+
+    connection.execute("SELECT pg_advisory_xact_lock(1)")
+    other.close()
+
+
 def test_a_worker_reports_only_on_the_jobs_that_are_inspected(connection):
     ignored, expired, inspected = (factories.running_job() for _ in range(3))
     start_inspection(None, expired.id, duration=-MINUTE)

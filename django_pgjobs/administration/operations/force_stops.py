@@ -19,9 +19,10 @@ from ...producer.waking import wake_queues
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
 from ...store.administer import cancel_jobs, redrive_jobs
+from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
 from ...store.finish import Ending, end_attempts
-from ...store.hung_jobs import end_sessions
+from ...store.hung_jobs import cancel_job_queries, end_sessions
 from ...store.monitoring.jobs import find_locker
 from ..access.actors import Actor, require
 from ..access.audit import record
@@ -38,6 +39,9 @@ _RETRY_AFTER: Final = 0.1
 
 #: After this many tries, the lock is probably held by the handler's own transaction.
 _TRIES_BEFORE_ENDING_SESSIONS: Final = 3
+
+#: Seconds that a handler gets to roll back after its query is cancelled, before its session ends.
+_ROLLS_BACK_WITHIN: Final = 0.25
 
 
 def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: str = "") -> bool:
@@ -149,5 +153,14 @@ def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
 
 def _end_sessions(database: Any, job: Any) -> None:
     """Free the handler's locks, in case its worker can't. This role may not be allowed to."""
-    with suppress(DatabaseError), transaction.atomic(using=database.alias):
-        end_sessions(database, job.pk, since=job.locked_at)
+    with (
+        suppress(DatabaseError),
+        transaction.atomic(using=database.alias),
+        database.wrap_database_errors,
+    ):
+        sessions = cancel_job_queries(database, job.pk, since=job.locked_at)
+        if any(one.is_cancelled and one.is_in_transaction for one in sessions):
+            sleep(_ROLLS_BACK_WITHIN)
+        pids = [one.pid for one in sessions if one.is_in_transaction]
+        if pids and not is_pgpool(database.connection):
+            end_sessions(database, job.pk, pids)

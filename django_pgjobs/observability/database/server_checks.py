@@ -127,7 +127,9 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
 
 def _terminate(pid: int | str) -> Step:
     undone = _("Its uncommitted changes are rolled back.")
-    return Step(_("Terminate the session"), undone, f"SELECT pg_terminate_backend({pid});")
+    # In the title, because some messages leave out a step's text.
+    title = _("Terminate the session (behind Pgpool-II, stop its client instead)")
+    return Step(title, undone, f"SELECT pg_terminate_backend({pid});")
 
 
 def _drop_slot(name: str) -> Step:

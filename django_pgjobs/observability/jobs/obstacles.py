@@ -133,7 +133,8 @@ def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         text = _(
             "Workers are skipping job #%(job)d because its row is locked by PostgreSQL process "
             "%(pid)d (application '%(application)s'), whose transaction has been open for "
-            "%(time)s. To terminate that session: SELECT pg_terminate_backend(%(pid)d)"
+            "%(time)s. To terminate that session (behind Pgpool-II, stop its client instead): "
+            "SELECT pg_terminate_backend(%(pid)d)"
         )
         yield text % {
             "job": job.pk,

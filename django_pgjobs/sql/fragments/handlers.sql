@@ -12,3 +12,16 @@
 
 -- has_comment(session, comment): whether its latest query, or else its transaction, is labeled with a job's comment.
 (starts_with(@session.query, @comment) OR @session.application_name = @comment)
+
+-- is_busy_for(session, comment): whether another session is in a query or transaction of the job with this comment.
+-- An idle one may already serve another job.
+(@session.datname = current_database() AND @session.pid <> pg_backend_pid()
+    AND @session.state <> 'idle' AND starts_with(@session.query, @comment))
+
+-- is_orphan(session, pid, comment, opened, lost): whether it is the session of a lost connection; see end_orphaned_session.
+-- Signaling one that waits in SyncRep would publish a commit that no standby has confirmed.
+(@is_other_session(@session) AND @session.wait_event IS DISTINCT FROM 'SyncRep' AND (
+    @session.pid = @pid AND @session.backend_start <= statement_timestamp() - @opened
+    OR @has_comment(@session, @comment) AND @session.state <> 'idle'
+        AND coalesce(@session.xact_start, @session.query_start) <= statement_timestamp() - @lost
+))

@@ -8,10 +8,4 @@
 -- Returns `is_signaled` for each session.
 SELECT pg_terminate_backend(session.pid) AS is_signaled
 FROM pg_stat_activity AS session
-WHERE @is_other_session(session)
-    AND (
-        session.pid = %(pid)s::integer AND session.backend_start <= statement_timestamp() - %(opened)s::interval
-        OR @has_comment(session, %(comment)s::text) AND session.xact_start <= statement_timestamp() - %(lost)s::interval
-    )
-    -- Terminating it would publish a commit that no standby has confirmed.
-    AND session.wait_event IS DISTINCT FROM 'SyncRep'
+WHERE @is_orphan(session, %(pid)s::integer, %(comment)s::text, %(opened)s::interval, %(lost)s::interval)

@@ -36,7 +36,6 @@ from psycopg.pq import TransactionStatus
 from ...conf import get_shards
 from ...definitions.attempts.context import JobContext, running_job
 from ...store.connections.placeholders import NumberedCursor
-from ...store.monitoring.jobs import comment_of
 from ...store.outages import is_unavailable
 from .connection_reuse import (
     close_idle_sessions,
@@ -45,7 +44,13 @@ from .connection_reuse import (
     keep_session,
     outlasts_reset,
 )
-from .connection_watch import label_transaction, may_use_replica, watch_connection
+from .connection_watch import (
+    detect_pgpool,
+    label_query,
+    label_transaction,
+    may_use_replica,
+    watch_connection,
+)
 from .origins import Origin, check_not_fenced, fence
 from .reporting import errors_logged, log
 
@@ -297,6 +302,8 @@ class QueryMonitor:
         if running_job() or _thread.kept is not None or _thread.is_shared:
             is_watched = watch_connection(connection.connection, connection.alias)
             connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
+            if self._comments:
+                detect_pgpool(connection)
         # Insert at the front, because Django pops the last item when execute_wrapper() exits.
         if self.execute not in connection.execute_wrappers:
             connection.execute_wrappers.insert(0, self.execute)
@@ -316,7 +323,7 @@ class QueryMonitor:
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
-                sql = f"{comment_of(job.id)} {sql}"
+                sql = label_query(connection, job.id, sql)
             elif not connection.autocommit:
                 label_transaction(connection, job.id)
         else:

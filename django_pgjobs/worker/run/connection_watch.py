@@ -6,7 +6,7 @@ asks the server what the session is doing. If the session is twice found gone, o
 then something in between has lost the connection.
 
 The server may not know that. Its orphaned session would keep the locks that the job's next attempt
-needs, so it is terminated.
+needs, so its query is cancelled. If the session stays, it is terminated, except behind Pgpool-II.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ from psycopg.pq import TransactionStatus
 from ...adapters.psycopg import bounded
 from ...conf import get_shards
 from ...definitions.attempts.context import running_job
+from ...store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
 from ...store.connections.sessions import SessionOptions, connect_beside
-from ...store.handlers import end_orphaned_session, is_session_working
+from ...store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
 from ...store.monitoring.jobs import comment_of
 from ...store.monitoring.server import read_backend
 from ...store.outages import LONGEST_OUTAGE, is_unavailable
@@ -38,6 +39,12 @@ from ..outages import LONGEST_PAUSE
 #: to a replica, where we can't see it.
 may_use_replica: Final = ContextVar("pgjobs_may_use_replica", default=False)
 
+#: Seconds that a session gets to end by itself after its query is cancelled.
+_ENDS_WITHIN: Final = 1.0
+
+#: Whether each database alias leads through Pgpool-II, once a handler has used it.
+_uses_pgpool: Final[dict[str, bool]] = {}
+
 
 def watch_connection(connection: object, alias: str) -> bool:
     """Watch a psycopg connection if it leads to a job database. Return whether it does."""
@@ -46,6 +53,24 @@ def watch_connection(connection: object, alias: str) -> bool:
     if not isinstance(connection.wait, _Watch):
         connection.wait = _Watch(connection, alias)  # type: ignore[method-assign]
     return True
+
+
+def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
+    """Find out whether a new connection leads through Pgpool-II, once for each alias."""
+    connection = wrapper.connection
+    if wrapper.alias not in _uses_pgpool and isinstance(connection, psycopg.Connection):
+        try:
+            _uses_pgpool[wrapper.alias] = may_be_proxied(connection) and is_pgpool(connection)
+        except (psycopg.ProgrammingError, psycopg.NotSupportedError, psycopg.InternalError):
+            # A server that only speaks PostgreSQL's protocol may not understand the question.
+            _uses_pgpool[wrapper.alias] = False
+
+
+def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
+    """Prefix a query with the comments by which a force stop finds and judges its session."""
+    if _uses_pgpool.get(wrapper.alias):
+        return f"{comment_of(job_id)} {PGPOOL_COMMENT} {query}"
+    return f"{comment_of(job_id)} {query}"
 
 
 def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
@@ -111,13 +136,24 @@ class _Watch:
     def _end_orphan(self, comment: str | None, lost_at: float) -> None:
         while monotonic() - lost_at < LONGEST_OUTAGE:
             try:
-                with self._inquiry(comment) as session:
-                    end_orphaned_session(*session, _since(self._opened_at), _since(lost_at))
+                self._cancel_or_terminate(comment, lost_at)
             except psycopg.Error as error:
                 if is_unavailable(error):
                     sleep(LONGEST_PAUSE)
                     continue
             return
+
+    def _cancel_or_terminate(self, comment: str | None, lost_at: float) -> None:
+        def ages() -> tuple[timedelta, timedelta]:
+            return _since(self._opened_at), _since(lost_at)
+
+        with self._inquiry(comment) as session:
+            if not cancel_orphaned_query(*session, *ages()):
+                return
+        sleep(_ENDS_WITHIN)
+        with self._inquiry(comment) as session:
+            if cancel_orphaned_query(*session, *ages()) and not is_pgpool(session[0]):
+                end_orphaned_session(*session, *ages())
 
     @contextmanager
     def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:

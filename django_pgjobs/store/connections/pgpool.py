@@ -1,0 +1,40 @@
+"""Detect Pgpool-II, whose sessions must never be terminated.
+
+PostgreSQL reports a terminated session as it does a shutdown, so Pgpool-II would fail over.
+See https://www.pgpool.net/docs/latest/en/html/restrictions.html
+"""
+
+from __future__ import annotations
+
+import socket
+from typing import Any, Final
+
+import psycopg
+
+#: Follows the job's comment in a handler's queries, for a force stop from a direct connection.
+PGPOOL_COMMENT: Final = "/* pgpool */"
+
+
+def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
+    """Return whether a connection leads through Pgpool-II. If not, the server logs an error."""
+    try:
+        with connection.transaction():
+            _ask(connection, "SHOW pool_version /* pgjobs: an error only means no Pgpool-II */")
+    except psycopg.errors.UndefinedObject:
+        return False
+    return True
+
+
+def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
+    """Return whether the server sees other ports than the client. This causes no error."""
+    with socket.socket(fileno=socket.dup(connection.fileno())) as link:
+        address = link.getsockname()
+    ports = address[1] if isinstance(address, tuple) else None, connection.info.port
+    with connection.transaction():
+        return _ask(connection, "SELECT inet_client_port(), current_setting('port')::int") != ports
+
+
+def _ask(connection: psycopg.Connection[Any], query: str) -> object:
+    # Pgpool-II answers its own commands only in the simple protocol, which this cursor uses.
+    with psycopg.ClientCursor(connection) as cursor:
+        return cursor.execute(query.encode()).fetchone()
