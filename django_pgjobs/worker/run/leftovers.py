@@ -17,8 +17,8 @@ from typing import Any, Final
 from ...definitions.attempts.context import JobContext
 from ..watchdog import run_aside
 from .connection_cleanup import cut_off
-from .origins import started_by
-from .programs import has_programs_in_group, kill_programs, waits_ended
+from .origins import fence, started_by
+from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
 from .programs import track_programs as track_programs  # noqa: PLC0414
 from .reporting import errors_logged, log_aside
 from .sharing import find_shared
@@ -37,8 +37,10 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
     """
     with errors_logged(_FAILED):
         try:
-            with waits_ended(job):
+            with awaited_programs_killed(job):
                 yield
+                # Before any search, during which the handler would go on.
+                fence(job, with_tasks=False)
         finally:
             _cancel_tasks(job)
             cut_off(job)

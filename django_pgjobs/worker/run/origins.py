@@ -51,6 +51,9 @@ origins: Final = WeakKeyDictionary[Any, Origin]()
 #: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
 _fenced: Final = WeakValueDictionary[int, JobContext]()
 
+#: Those whose tasks are fenced too, which has to wait until the shared ones are known.
+_fenced_with_tasks: Final = WeakValueDictionary[int, JobContext]()
+
 
 def started_by(job: JobContext, *kinds: type) -> dict[Any, Origin]:
     """Return the objects of these types that an attempt has started."""
@@ -63,7 +66,8 @@ def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> a
     """A task factory that notes each task's origin."""
     if (job := running_job(options.get("context"))) is None:
         return asyncio.Task(coro, loop=loop, **options)
-    branch = Branch(_is_in_shared_task())
+    parent = _branch.get()
+    branch = Branch(is_shared=parent is not None and parent.is_shared)
     # A context that the caller has passed may be in use elsewhere.
     if options.get("context") is None:
         options["context"] = copy_context()
@@ -73,18 +77,18 @@ def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> a
     return task
 
 
-def _is_in_shared_task() -> bool:
-    return (branch := _branch.get()) is not None and branch.is_shared
-
-
-def fence(job: JobContext) -> None:
+def fence(job: JobContext, *, with_tasks: bool = True) -> None:
     """Refuse the further queries and programs of an attempt, except in its shared tasks."""
     _fenced[id(job)] = job
+    if with_tasks:
+        _fenced_with_tasks[id(job)] = job
 
 
 def is_fenced(job: JobContext) -> bool:
     """Return whether ``fence`` applies to the caller."""
-    return id(job) in _fenced and not _is_in_shared_task()
+    if (branch := _branch.get()) is None:
+        return id(job) in _fenced
+    return id(job) in _fenced_with_tasks and not branch.is_shared
 
 
 def check_not_fenced(job: JobContext) -> None:

@@ -12,7 +12,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cache, wraps
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -51,6 +51,11 @@ def kill_programs(job: JobContext) -> None:
 def kill_awaited_programs(job: JobContext) -> None:
     """Kill only the programs whose exit an attempt waits for, which needs no search."""
     _kill(job, _awaited(job))
+
+
+def awaited_programs_killed(job: JobContext) -> AbstractContextManager[None]:
+    """Suspend those programs, and kill them after the block."""
+    return _killed(job, _awaited(job))
 
 
 @contextmanager
