@@ -67,7 +67,7 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
 
 
-@register("pgjobs_startup")
+@register()
 def check_stray_settings(**kwargs: Any) -> list[CheckMessage]:
     """Warn of settings that were meant for PGJOBS, such as PGJOBS_CONCURRENCY."""
     return [
@@ -80,7 +80,7 @@ def check_stray_settings(**kwargs: Any) -> list[CheckMessage]:
     ]
 
 
-@register("pgjobs_startup")
+@register()
 def check_decorators(**kwargs: Any) -> list[CheckMessage]:
     """Warn of a decorator above ``@job``, which workers don't call."""
     return [
