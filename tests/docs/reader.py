@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -15,6 +16,8 @@ import psycopg
 
 from example_project.browser import Browser
 from tools.machine import free_port
+
+from .blocks import DOCS, blocks_of
 
 
 class Reader:
@@ -52,6 +55,13 @@ class Reader:
         file.parent.mkdir(parents=True, exist_ok=True)
         with file.open("a" if at_the_end else "w", encoding="utf-8") as stream:
             stream.write("\n" + code.replace(f'"{written}"}}', f'"{mine}"}}'))
+
+    def copy(self, block):
+        """Write a code block to its file."""
+        # The path stands in the first line, as a comment.
+        first, _, code = block.code.partition("\n")
+        path, at_the_end = re.search(r"([\w./]+\.\w+)(, at the end)?", first).groups()
+        self.write(path, code, at_the_end=at_the_end is not None)
 
     def make_database(self):
         """Do what ``createdb`` does; drop the database at the end."""
@@ -119,6 +129,15 @@ class Stranger(Reader):
         """Do what ``pip install`` does."""
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", self.python]
         subprocess.run([*pip, "install", "--quiet", *map(str, packages)], check=True)
+
+
+def quickstart_blocks(folder):
+    """Return the code blocks of the README's quickstart, which is copied to a folder."""
+    text = (DOCS.parent / "README.md").read_text(encoding="utf-8")
+    steps = re.search(r"^## Quickstart$.*", text, re.M | re.S)[0]
+    page = folder / "steps.md"
+    page.write_text(steps, encoding="utf-8")
+    return blocks_of(page)
 
 
 def wait_for(condition, what):

@@ -10,10 +10,7 @@ import pytest
 
 from tools.interpreters import find_python
 
-from .blocks import DOCS, blocks_of
-from .reader import Stranger, wait_for
-
-ROOT = DOCS.parent
+from .reader import Stranger, quickstart_blocks, wait_for
 
 #: Versions of Django, each with versions of Python that it runs on.
 DJANGOS = {"5.2": ("3.11", "3.12"), "6.1": ("3.13", "3.12", "3.14")}
@@ -35,11 +32,8 @@ class Newcomer(Stranger):
         if block.language == "console":
             for line in block.code.splitlines():
                 self.type(*shlex.split(line.removeprefix("$ ")))
-            return
-        # The path stands in the first line, as a comment.
-        first, _, code = block.code.partition("\n")
-        path, at_the_end = re.search(r"([\w./]+\.\w+)(, at the end)?", first).groups()
-        self.write(path, code, at_the_end=at_the_end is not None)
+        else:
+            self.copy(block)
 
     def type(self, program, *arguments):
         match program, *arguments:
@@ -78,13 +72,9 @@ def test_the_readme_leads_to_a_job_a_test_and_a_progress_bar(django, wheel, tmp_
     if python is None:
         pytest.skip(f"Django {django} needs Python {' or '.join(DJANGOS[django])}.")
     newcomer = Newcomer(tmp_path, wheel, django, python)
-    text = (ROOT / "README.md").read_text(encoding="utf-8")
-    steps = re.search(r"^## Quickstart$.*", text, re.M | re.S)[0]
-    page = tmp_path / "steps.md"
-    page.write_text(steps, encoding="utf-8")
 
     with newcomer.running:
-        for block in blocks_of(page):
+        for block in quickstart_blocks(tmp_path):
             newcomer.follow(block)
         assert newcomer.run("manage.py", "check") == (
             "System check identified no issues (0 silenced).\n"
