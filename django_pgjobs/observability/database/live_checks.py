@@ -71,7 +71,8 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
 def _is_notified(listener: psycopg.Connection[Any], sender: psycopg.Connection[Any]) -> bool:
     channel = f"pgjobs_doctor_{secrets.token_hex(8)}"
     listener.execute(sql.SQL("LISTEN {}").format(sql.Identifier(channel)))
-    sender.execute("SELECT pg_notify(%s, '')", [channel])
+    # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
+    sender.execute("SELECT pg_notify(%s, '') FOR UPDATE", [channel])
     return bool(list(listener.notifies(timeout=LONGEST_WAIT.total_seconds(), stop_after=1)))
 
 

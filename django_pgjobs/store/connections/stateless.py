@@ -129,7 +129,9 @@ def _execute_each(
 def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[bytes, Params]:
     """Return a statement that sets server parameters, for the transaction or for the session."""
     calls = ", ".join(f"set_config(%s, %s, {is_local})" for _ in settings)
-    return f"SELECT {calls}".encode(), [text for setting in settings.items() for text in setting]
+    # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
+    query = f"SELECT {calls} FOR UPDATE"
+    return query.encode(), [text for setting in settings.items() for text in setting]
 
 
 @contextmanager
