@@ -71,3 +71,27 @@ def test_no_timedelta_is_refused_and_the_keyword_wins():
 def test_a_reason_that_may_be_a_delay_is_reported(caplog, reason):
     assert Retry(reason).delay is None
     assert bool(caplog.records) == (reason in {300, "5 minutes"})
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_returning_retry_after_a_failed_step_runs_the_step_again(declare, db, is_async):
+    divisors = [1, 0]
+
+    def handler(context: JobContext):
+        try:
+            return context.step("a", lambda: 7 // divisors.pop())
+        except ZeroDivisionError:
+            return Retry(HOUR)
+
+    async def ahandler(context: JobContext):
+        try:
+            return await context.astep("a", lambda: 7 // divisors.pop())
+        except ZeroDivisionError:
+            return Retry(HOUR)
+
+    job = declare(ahandler if is_async else handler).enqueue()
+    run_jobs(raise_errors=False)
+    advance(HOUR)
+    run_jobs(raise_errors=False)
+
+    assert get_job(job.id).result == 7

@@ -32,7 +32,7 @@ from ...definitions.attempts.timeouts import has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
-from ...outcomes import Cancel, Retry, Snooze
+from ...outcomes import Cancel, Retry, Snooze, returned_outcome
 from .connection_cleanup import cancel_queries
 from .origins import create_task
 from .programs import kill_awaited_programs, kill_programs
@@ -125,6 +125,7 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 def _call_and_settle(definition: JobDefinition, context: JobContext) -> Any:
     try:
         result = _call_sync(definition, context)
+        _raise_returned(result, context)
     except BaseException as error:
         if context._journal is not None:
             context._journal.settle(error)
@@ -141,6 +142,7 @@ async def _await_and_settle(awaitable: Awaitable[Any], context: JobContext) -> A
     """Await a handler, and then the steps that it has begun."""
     try:
         result = await awaitable
+        _raise_returned(result, context)
     except BaseException as error:
         if context._journal is not None and not issubclass(type(error), GeneratorExit):
             await context._journal.asettle(error)
@@ -148,6 +150,15 @@ async def _await_and_settle(awaitable: Awaitable[Any], context: JobContext) -> A
     if context._journal is not None:
         await context._journal.asettle(None)
     return result
+
+
+def _raise_returned(result: Any, context: JobContext) -> None:
+    """Raise a returned Retry, Snooze or Cancel before the journal and the middleware see it."""
+    if result is not None and (outcome := returned_outcome(result)) is not None:
+        if context._journal is not None:
+            # As if it were raised in the except block, so that the failed step runs again.
+            outcome.__context__ = context._journal.last_failure()
+        raise outcome
 
 
 def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
