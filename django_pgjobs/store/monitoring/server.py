@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final, Literal
 
-from ..connections.poolers import read_backend as read_backend  # noqa: PLC0414
 from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
 from .transactions import read_now
 

@@ -19,7 +19,6 @@ from ..watchdog import run_aside
 from .connection_cleanup import cut_off
 from .origins import fence, started_by
 from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
-from .programs import track_programs as track_programs  # noqa: PLC0414
 from .reporting import errors_logged, log_aside
 from .sharing import find_shared
 

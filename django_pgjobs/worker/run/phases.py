@@ -29,7 +29,7 @@ from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
 from .endings import classify, for_newer_code
-from .leftovers import track_programs
+from .programs import track_programs
 from .reporting import AttemptEnd, is_success_observed, log
 
 #: A finished attempt and its outcome.
