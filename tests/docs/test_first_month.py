@@ -51,6 +51,13 @@ class Owner(Reader):
         for block in quickstart_blocks(self.directory):
             if block.language != "console":
                 self.copy(block)
+        self.write("orders/models.py", MODELS)
+        self.run("manage.py", "makemigrations")
+
+    def move_behind_pooler(self):
+        pooler = PgBouncer(self.environment["DATABASE_URL"], settings={"default_pool_size": 4})
+        pooled = self.running.enter_context(pooler.running())
+        self.environment["DATABASE_URL"] = pooled.url(self.names[1])
 
     def restart_worker(self):
         if self.worker:
@@ -102,8 +109,6 @@ def test_no_job_dies_and_nothing_stalls_unreported(tmp_path, pgbouncer):
         owner.set_up()
         without_schedule = jobs.read_text() + JOBS.format(address=mail_server.getsockname())
         jobs.write_text(without_schedule + SCHEDULE)
-        owner.write("orders/models.py", MODELS)
-        owner.run("manage.py", "makemigrations")
         owner.run("manage.py", "migrate")
         owner.restart_worker()
 
@@ -134,9 +139,7 @@ def test_no_job_dies_and_nothing_stalls_unreported(tmp_path, pgbouncer):
         owner.wait_for_schedule()
 
         # The host hands out a pooled URL.
-        pooler = PgBouncer(owner.environment["DATABASE_URL"], settings={"default_pool_size": 4})
-        pooled = owner.running.enter_context(pooler.running())
-        owner.environment["DATABASE_URL"] = pooled.url(owner.names[1])
+        owner.move_behind_pooler()
         before = len(owner.output())
         owner.restart_worker()
         owner.enqueue(20)
