@@ -45,7 +45,7 @@ class PreparedJob:
     """A validated job that ``prepare`` returns, for ``enqueue_many`` or ``enqueue_batch``."""
 
     row: NewJob
-    names_tenant: bool = field(default=False, repr=False, compare=False)
+    _names_tenant: bool = field(default=False, repr=False, compare=False)
 
     def __hash__(self) -> int:
         return hash((self.row.job_name, self.row.tenant_id, self.row.payload))
@@ -257,7 +257,7 @@ def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
 
 def _callback_row(prepared: PreparedJob, members: list[NewJob]) -> NewJob:
     row = _row_of(prepared)
-    return row if prepared.names_tenant else with_tenant_of(members, row)
+    return row if prepared._names_tenant else with_tenant_of(members, row)  # noqa: SLF001
 
 
 def _row_of(prepared: PreparedJob) -> NewJob:
