@@ -76,7 +76,7 @@ TRANSIENT = {"pgjobs_celery_bus.payload"}
 NAMES = re.findall(
     r"\S+",
     "pgjobs_celery_results.key pgjobs_celery_revocations.key group_id task_id "
-    "exchange routing_key sender "
+    "exchange routing_key sender schedule_owner unsynced_schedules "
     "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
