@@ -9,6 +9,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
+from tests.fix_database import url_of
 from tests.fix_workers import Processes, running_processes
 from tests.own_server import migrated_server
 from tools.postgres import PostgresServer
@@ -29,6 +30,14 @@ def own_processes(own_server: PostgresServer, tmp_path: Path) -> Iterator[Proces
         running_processes(tmp_path, own_server.url(), connection) as running,
     ):
         yield running
+
+
+@pytest.fixture
+def through(proxy, connection, tmp_path):
+    """Start processes that reach the database through the module's ``proxy``."""
+    url = url_of(connection, port=proxy.port)
+    with running_processes(tmp_path, url, connection) as processes:
+        yield processes
 
 
 @pytest.fixture

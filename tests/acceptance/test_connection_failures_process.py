@@ -26,14 +26,6 @@ def proxy(connection):
 
 
 @pytest.fixture
-def through(proxy, connection, tmp_path):
-    """Start processes that reach the database through the proxy."""
-    url = url_of(connection, port=proxy.port)
-    with running_processes(tmp_path, url, connection) as processes:
-        yield processes
-
-
-@pytest.fixture
 def release_claims(connection):
     """Make each claim wait in the server, until the function that this returns is called."""
 

@@ -12,8 +12,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_health
 from tests.acceptance.jobs import quick
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import running_processes, wait_until
+from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process
 
@@ -24,14 +23,6 @@ def proxy(connection):
     with Proxy(connection.info.port) as proxy:
         proxy.darken()
         yield proxy
-
-
-@pytest.fixture
-def through(proxy, connection, tmp_path):
-    """Start processes that reach the database through the proxy only."""
-    url = url_of(connection, port=proxy.port)
-    with running_processes(tmp_path, url, connection) as processes:
-        yield processes
 
 
 @pytest.mark.parametrize(
