@@ -14,9 +14,10 @@ from types import SimpleNamespace
 
 import pydantic
 import pytest
-from django.contrib.auth.models import Group, User
+from django.contrib.auth.models import Group, Permission, User
 from django.core.exceptions import ValidationError
 from django.core.validators import MinLengthValidator, validate_email
+from django.db import transaction
 from django.db.models import ProtectedError
 from pydantic_core import PydanticCustomError
 
@@ -98,6 +99,25 @@ def test_model_instances(replay):
     error = ProtectedError("In use.", {Group.objects.create(name="staff")})
 
     replay(raising(error), lambda error: [(one, one.name) for one in error.protected_objects])
+
+
+def test_a_database_error_keeps_its_diagnostics(replay):
+    Group.objects.create(name="staff")
+
+    replay(
+        transaction.atomic(lambda: Group.objects.create(name="staff")),
+        lambda error: (error.__cause__.diag.constraint_name.upper(), error.__cause__.sqlstate),
+    )
+
+
+def test_a_new_process_raises_the_error_class_of_a_relation(monkeypatch):
+    relation = Permission.content_type
+    stored = describe(relation.RelatedObjectDoesNotExist("Unset."))
+    monkeypatch.delitem(vars(relation), "RelatedObjectDoesNotExist")
+
+    error = rebuild(stored)
+
+    assert isinstance(error, relation.RelatedObjectDoesNotExist)
 
 
 def test_rest_framework(replay):

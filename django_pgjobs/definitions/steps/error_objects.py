@@ -17,6 +17,10 @@ from typing import Any, Final, NamedTuple, Self, cast
 from django.apps import apps
 from django.core.exceptions import ValidationError
 from django.db.models import Model
+from django.db.models.fields.related_descriptors import (
+    ForwardManyToOneDescriptor,
+    ReverseOneToOneDescriptor,
+)
 
 from .unrecorded import REDACTED, Unrecorded, numbers_of, redact
 
@@ -67,6 +71,14 @@ def recover_messages(error: Any, text: str) -> None:
                 error.error_dict = {field: errors_of(fields[field]) for field in fields}
             case list(messages):
                 error.error_list = errors_of(messages)
+
+
+def load_relation_errors() -> None:
+    """Create each relation's ``RelatedObjectDoesNotExist``, which Django does on first use."""
+    for model in apps.get_models():
+        for one in list(vars(model).values()):
+            if issubclass(type(one), (ForwardManyToOneDescriptor, ReverseOneToOneDescriptor)):
+                _ = one.RelatedObjectDoesNotExist
 
 
 def pydantic_parts(error: Any, text: str) -> list[Any]:

@@ -17,6 +17,7 @@ from functools import cached_property, partial
 from inspect import getmembers_static, isbuiltin, ismemberdescriptor
 from typing import Any, Final
 
+import psycopg
 from django.core.exceptions import ValidationError
 from django.utils.datastructures import MultiValueDict
 
@@ -29,6 +30,7 @@ from .error_objects import (
     FORMS,
     PYDANTIC_ERROR,
     build_pydantic_error,
+    load_relation_errors,
     message_with_params,
     pydantic_parts,
     recover_messages,
@@ -111,6 +113,9 @@ def _state_of(error: BaseException) -> dict[str, Any]:
     # Such as OSError.errno, which is not in vars().
     slots = (name for name, _ in getmembers_static(type(error), ismemberdescriptor))
     state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
+    if isinstance(error, psycopg.Error):
+        # What psycopg would pickle, which has the fields of ``diag`` as plain data.
+        return state | dict(*error.__reduce__()[2:3])
     return state | vars(error)
 
 
@@ -176,6 +181,7 @@ def _pack_single(value: Any) -> list[Any]:
 class _Reader:
     @cached_property
     def _errors(self) -> dict[str, list[type]]:
+        load_relation_errors()
         return _loaded(BaseException)
 
     def rebuild(self, stored: dict[str, Any]) -> BaseException:
