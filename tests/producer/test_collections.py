@@ -79,6 +79,8 @@ def test_equal_values_have_equal_keys():
     assert key(set("cab")) == '{"$set":["a","b","c"]}'
     assert key([{"a": {1, (2.0,)}}]) == key([{"a": frozenset({True, (Decimal(2),)})}])
     assert key(Counter([1, 2])) == key({2: 1, 1: 1})
+    assert key((1, Decimal(10))) == key((1, Decimal("10.00")))
+    assert key({1: Decimal(10)}) == key({1: Decimal("10.00")})
     assert key((1, 2)) != key((2, 1))
 
 

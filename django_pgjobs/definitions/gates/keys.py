@@ -13,7 +13,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...exceptions import InvalidPayload, UndecodablePayload
-from ..arguments.codec import FROZENSET, SET, TUPLE, split_tag
+from ..arguments.codec import FROZENSET, INT_KEYS, SET, TUPLE, split_tag
 from ..arguments.payloads import decode_stored, encode_value
 
 #: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
@@ -54,25 +54,29 @@ def canonical(encoded: Any) -> Any:
             return canonical(float(value))
         case datetime() if value.tzinfo and datetime.min.year < value.year < datetime.max.year:
             return value.astimezone(UTC).isoformat()
-    return encoded if value is None else _with_canonical_sets(encoded)
+    return encoded if value is None else _with_canonical_members(encoded)
 
 
-def _with_canonical_sets(encoded: Any) -> Any:
-    """Normalize the sets at any depth. Changing anything else would change existing keys."""
+def _with_canonical_members(encoded: Any) -> Any:
+    """Normalize the members of sets, tuples and dicts with integer keys, at any depth.
+
+    Doing so for lists and other dicts would change existing keys.
+    """
     tag, content = split_tag(encoded)
     if tag in {SET, FROZENSET}:
         return {SET: sorted(map(_canonical_member, content), key=_ENCODER.encode)}
-    if isinstance(content, list):
-        content = [_with_canonical_sets(item) for item in content]
+    if tag == TUPLE:
+        content = [_canonical_member(item) for item in content]
+    elif tag == INT_KEYS:
+        content = {key: _canonical_member(item) for key, item in content.items()}
+    elif isinstance(content, list):
+        content = [_with_canonical_members(item) for item in content]
     elif isinstance(content, dict):
-        content = {key: _with_canonical_sets(item) for key, item in content.items()}
+        content = {key: _with_canonical_members(item) for key, item in content.items()}
     return {tag: content} if tag else content
 
 
 def _canonical_member(encoded: Any) -> Any:
-    tag, content = split_tag(encoded)
-    if tag == TUPLE:
-        return [_canonical_member(item) for item in content]
     return int(encoded) if isinstance(encoded, bool) else canonical(encoded)
 
 
