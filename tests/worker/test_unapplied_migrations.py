@@ -117,7 +117,7 @@ def test_a_missing_table_counts_once_all_migrations_are_applied(connection, decl
 def test_health_reports_the_wait_if_it_lasts(connection, migrate, declare):
     def problems():
         found = read_health(connection, get_settings()).problems
-        return [one for one in found if one.key.startswith("job:")]
+        return [one for one in found if one.kind in {"unapplied_migration", "unknown_job"}]
 
     declare(read).enqueue()
     with pytest.raises(ProgrammingError, match="session_data"):
@@ -125,9 +125,12 @@ def test_health_reports_the_wait_if_it_lasts(connection, migrate, declare):
     assert problems() == []
 
     advance("61 seconds")
+    declare(read_wrapped).enqueue()
     run_jobs(raise_errors=False)
     (problem,) = problems()
     assert problem.kind == "unapplied_migration"
+    assert problem.text.startswith("2 ")
+    assert len(problem.consequences) == 2
     assert "sessions.0001_initial" in problem.detail
 
     migrate()

@@ -240,29 +240,40 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
 
 def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
     """Yield a problem for each name whose jobs the workers requeue instead of running them."""
-    for jobs in refused:
-        if not (jobs.error_class or "").endswith(MigrationPending.__name__):
-            yield unrunnable_jobs_problem(jobs)
-        elif jobs.age > _MIGRATE_WITHIN:
-            yield _unmigrated_jobs(jobs)
+    unmigrated = [
+        one for one in refused if error_name(one.error_class) == MigrationPending.__name__
+    ]
+    yield from (unrunnable_jobs_problem(jobs) for jobs in refused if jobs not in unmigrated)
+    if any(jobs.age > _MIGRATE_WITHIN for jobs in unmigrated):
+        yield _unapplied_migration(unmigrated)
+        yield from map(_unmigrated_jobs, unmigrated)
+
+
+def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
+    total = sum(jobs.jobs for jobs in waiting)
+    text = ngettext(
+        "%(jobs)s job is waiting for a migration.",
+        "%(jobs)s jobs are waiting for a migration.",
+        total,
+    )
+    return describe(
+        text % {"jobs": counted(total, has_more=waiting[0].has_more)},
+        waiting[0].reason,
+        _("Run manage.py migrate if you haven't yet. The jobs then continue within ten minutes."),
+        kind=Kind.UNAPPLIED_MIGRATION,
+        is_error=True,
+        age=max(jobs.age for jobs in waiting),
+    )
 
 
 def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
-    text = ngettext(
-        "%(jobs)s %(name)s job is waiting for a migration.",
-        "%(jobs)s %(name)s jobs are waiting for a migration.",
-        jobs.jobs,
-    )
-    return describe(
-        text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
-        jobs.reason,
-        _("Run manage.py migrate. The jobs will then continue within ten minutes."),
+    return Problem(
+        _("Jobs named %(name)s can't run.") % {"name": jobs.job_name},
         kind=Kind.UNAPPLIED_MIGRATION,
         key=key_of("job", jobs.job_name),
-        alert_key=Kind.UNAPPLIED_MIGRATION,
+        cause=Kind.UNAPPLIED_MIGRATION,
         is_error=True,
         tenants=jobs.tenants,
-        age=jobs.age,
     )
 
 

@@ -148,7 +148,7 @@ def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -
 
 def _until_migrated(attempt: Attempt, migration: str) -> Ending:
     error = MigrationPending(
-        f"A table or column is missing, and the migration {migration} has not been applied."
+        f"A table or column was missing while the migration {migration} was unapplied."
     )
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
     return _postponed(attempt, class_path(error), str(error))
