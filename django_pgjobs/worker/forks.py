@@ -29,6 +29,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ..store.connections.inherited import detach, track, tracked
+from .run.origins import executor_processes
 
 #: The signals that a worker, or the web server around it, handles in order to shut down.
 _SIGNALS: Final = [
@@ -64,9 +65,9 @@ def isolate_forks() -> None:
 
 
 def terminate_children() -> None:
-    """End daemonic children as a normal exit does. They would keep working on requeued jobs."""
+    """End the children that a normal exit ends. They would keep working on requeued jobs."""
     for child in multiprocessing.active_children():
-        if child.daemon:
+        if child.daemon or child in executor_processes:
             child.terminate()
 
 

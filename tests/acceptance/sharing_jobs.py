@@ -101,3 +101,9 @@ def leave_thread(context: JobContext) -> None:
     threading.Thread(target=threading.Event().wait, daemon=True).start()
     note(context, "start")
     wait_until_true(lambda: context.is_cancelled, "no cancellation")
+
+
+@job
+def block_after_sharing(context: JobContext, file: str) -> None:
+    use_programs(context, file)
+    threading.Event().wait()

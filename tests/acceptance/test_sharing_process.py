@@ -61,3 +61,17 @@ def test_what_a_job_alone_holds_is_ended_and_logged(processes, worker, tmp_path)
     wait_until(lambda: processes.events("end"), "the task is cancelled")
     logged = ["wait_for_permit", f"'{program}", f"programs: id={apart.id} "]
     wait_until(lambda: all(text in worker.output() for text in logged), "all three are logged")
+
+
+def test_a_shared_executor_ends_with_a_worker_that_abandons_a_thread(processes, tmp_path):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
+    worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.1})
+    processes.wait_for_start(jobs.block_after_sharing.enqueue(str(tmp_path / "pids")).id)
+    pid = int((tmp_path / "pids").read_text().split()[1])
+
+    try:
+        worker.send(signal.SIGTERM)
+        wait_until(lambda: is_gone(pid), "the executor's process ends")
+    finally:
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)

@@ -10,7 +10,7 @@ import threading
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from typing import Any, Final
-from weakref import WeakKeyDictionary, WeakValueDictionary
+from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
 
 from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
@@ -47,6 +47,9 @@ class Origin:
 
 #: The origin of each program and task that was started in an attempt.
 origins: Final = WeakKeyDictionary[Any, Origin]()
+
+#: The processes that a ``ProcessPoolExecutor`` has started in an attempt.
+executor_processes: Final = WeakSet[Any]()
 
 #: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
 _fenced: Final = WeakValueDictionary[int, JobContext]()

@@ -26,12 +26,13 @@ from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
 from ...exceptions import JobTimeout, LeaseLost
 from ..watchdog import frame_of_thread
-from .origins import Origin, check_not_fenced, origins, started_by
+from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .reporting import log_aside
 from .sharing import find_shared
 from .stacks import is_inside
 
 _WAITS: Final = (Popen.wait.__code__, Popen.communicate.__code__, BaseProcess.join.__code__)
+_SUBMIT: Final = ProcessPoolExecutor.submit.__code__
 
 #: In the command lines of the processes that multiprocessing starts once, for all of its users.
 _HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
@@ -100,8 +101,7 @@ def _is_pooled(program: object, origin: Origin) -> bool:
     # A multiprocessing.Pool would replace its workers, and then deadlock in terminate(). And an
     # executor, which may be shared, refers to a process only after it has started it.
     return isinstance(program, BaseProcess) and (
-        "PoolWorker" in program.name
-        or is_inside(origin.thread_id, ProcessPoolExecutor.submit.__code__)
+        "PoolWorker" in program.name or is_inside(origin.thread_id, _SUBMIT)
     )
 
 
@@ -205,9 +205,11 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
             return start(program, *args, **kwargs)
         check_not_fenced(job)
         start(program, *args, **kwargs)
-        origins[program] = Origin(job.id, job._fence_token)
+        origins[program] = origin = Origin(job.id, job._fence_token)
         if isinstance(program, Popen):
             _keep(job, program)
+        elif is_inside(origin.thread_id, _SUBMIT):
+            executor_processes.add(program)
         try:
             # The cleanup may have run meanwhile, and missed the program.
             check_not_fenced(job)
