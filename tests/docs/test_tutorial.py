@@ -88,4 +88,4 @@ def test_the_tutorial_does_what_it_says(reader):
 
     assert reader.ordered == 3
     assert "The mail server is unavailable." in reader.output()
-    assert re.search(r"job failed: .* attempt=1/5 ", reader.output())
+    assert re.search(r"job failed: .* attempt=1/25 ", reader.output())
