@@ -105,5 +105,7 @@ def leave_thread(context: JobContext) -> None:
 
 @job
 def block_after_sharing(context: JobContext, file: str) -> None:
-    use_programs(context, file)
+    opened["program"] = subprocess.Popen(["sleep", str(10 * LONGEST)])
+    Path(file).write_text(str(opened["program"].pid))
+    note(context, "start")
     threading.Event().wait()

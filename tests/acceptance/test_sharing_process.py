@@ -63,15 +63,19 @@ def test_what_a_job_alone_holds_is_ended_and_logged(processes, worker, tmp_path)
     wait_until(lambda: all(text in worker.output() for text in logged), "all three are logged")
 
 
-def test_a_shared_executor_ends_with_a_worker_that_abandons_a_thread(processes, tmp_path):
+def test_the_shutdown_timeout_ends_shared_processes_too(processes, tmp_path):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.1})
-    processes.wait_for_start(jobs.block_after_sharing.enqueue(str(tmp_path / "pids")).id)
-    pid = int((tmp_path / "pids").read_text().split()[1])
+    files = [tmp_path / "executor", tmp_path / "program"]
+    jobs.SHARING["threads", None].enqueue(str(files[0]), hangs=False)
+    processes.wait_until_empty()
+    processes.wait_for_start(jobs.block_after_sharing.enqueue(str(files[1])).id)
+    pids = [int(file.read_text().split()[-1]) for file in files]
 
     try:
         worker.send(signal.SIGTERM)
-        wait_until(lambda: is_gone(pid), "the executor's process ends")
+        wait_until(lambda: all(map(is_gone, pids)), "the processes end")
     finally:
-        with suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)

@@ -18,6 +18,7 @@ from ..attempts import SUSPECT_AFTER, Attempt
 from ..monkey_patches import has_green_threads
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import Alarm, DeadlineWatch
+from ..run.sharing import share_nothing
 from ..run.snapshots import Snapshot
 from ..watchdog import StallDetector, run_aside, running_aside
 
@@ -156,6 +157,8 @@ class PoolGroup:
 
     def stop(self, attempts: Sequence[Attempt] = ()) -> None:
         """Stop all pools, the handlers of ``attempts`` that outlast them, and the timer thread."""
+        for attempt in attempts:
+            share_nothing(attempt.running)
         for pool in self:
             pool.stop()
         for attempt in attempts:

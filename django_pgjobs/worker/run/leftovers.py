@@ -72,7 +72,7 @@ def _cancel_tasks(job: JobContext) -> None:
     """Cancel an attempt's own tasks, and release the shared ones from it."""
     with errors_logged(_FAILED):
         tasks, names = started_by(job, asyncio.Task), []
-        shared = {} if all(task.done() for task in tasks) else find_shared()
+        shared = {} if all(task.done() for task in tasks) else find_shared(job)
         for task, origin in tasks.items():
             if task.done():
                 continue
@@ -97,7 +97,7 @@ def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
     """
     if not _has_untracked(threads, {}):
         return False
-    shared = find_shared()
+    shared = find_shared(job)
     for _ in range(10):
         if not _has_untracked(threads, shared):
             return False

@@ -45,7 +45,7 @@ def kill_programs(job: JobContext) -> None:
     """Kill an attempt's own programs, which wakes a handler that reads from one."""
     kill_awaited_programs(job)
     if programs := [one for one, origin in _running(job).items() if not _is_pooled(one, origin)]:
-        shared = find_shared()
+        shared = find_shared(job)
         _kill(job, [one for one in programs if not _is_shared(one, shared)])
 
 

@@ -120,22 +120,45 @@ def _may_serve_jobs(thread: threading.Thread) -> bool:
 
 
 class _Searches:
-    """Lets attempts that end together, as at a shutdown, use the same search."""
+    """Lets attempts that end together use the same search, so each waits for two at most."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._changed = threading.Condition()
+        self._searcher: int | None = None
         self._began_at = float("-inf")
         self._found: Mapping[int, Any] = {}
 
     def find(self) -> Mapping[int, Any]:
-        """Return the shared resources by their ``id()``. Takes longer the larger the process."""
-        asked_at = monotonic()
-        with self._lock:
-            if self._began_at <= asked_at:
-                began_at = monotonic()
-                self._found = WeakValueDictionary({id(one): one for one in _Search().run()})
-                self._began_at = began_at
+        """Return the result of a search that begins after this call."""
+        asked_at, caller = monotonic(), threading.get_ident()
+        try:
+            with self._changed:
+                self._changed.wait_for(lambda: self._began_at > asked_at or not self._searcher)
+                if self._began_at > asked_at:
+                    return self._found
+                self._searcher = caller
+            began_at = monotonic()
+            self._found = WeakValueDictionary({id(one): one for one in _Search().run()})
+            self._began_at = began_at
             return self._found
+        finally:
+            with self._changed:
+                if self._searcher == caller:
+                    self._searcher = None
+                    self._changed.notify_all()
 
 
-find_shared: Final = _Searches().find
+_searches: Final = _Searches()
+
+#: The contexts of the attempts that were running at the shutdown timeout, by their ``id()``.
+_last: Final = WeakValueDictionary[int, JobContext]()
+
+
+def find_shared(job: JobContext) -> Mapping[int, Any]:
+    """Return what must outlast an attempt, by ``id()``. Takes longer the larger the process."""
+    return {} if id(job) in _last else _searches.find()
+
+
+def share_nothing(job: JobContext) -> None:
+    """Note that no job follows this one. The worker might exit before a search has ended."""
+    _last[id(job)] = job
