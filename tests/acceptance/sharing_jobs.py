@@ -105,7 +105,7 @@ def leave_thread(context: JobContext) -> None:
 
 @job
 def block_after_sharing(context: JobContext, file: str) -> None:
-    opened["program"] = subprocess.Popen(["sleep", str(10 * LONGEST)])
+    opened["program"] = subprocess.Popen(["sleep", str(10 * LONGEST)], start_new_session=True)
     Path(file).write_text(str(opened["program"].pid))
     note(context, "start")
     threading.Event().wait()

@@ -79,3 +79,14 @@ def test_the_shutdown_timeout_ends_shared_processes_too(processes, tmp_path):
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
+
+
+def test_a_pool_process_that_is_killed_leaves_no_shared_program(processes, tmp_path):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
+    processes.worker("--pool", "processes")
+    job = jobs.block_after_sharing.enqueue(str(tmp_path / "pid"))
+    processes.wait_for_start(job.id)
+
+    operations.force_stop(job.id)
+
+    wait_until(lambda: is_gone(int((tmp_path / "pid").read_text())), "the program ends")

@@ -137,7 +137,10 @@ class Site:
             expected = ANSWERS.get(case.reaction, expected)
         # An interrupted query aborts the transaction, which leaves no partial work to keep.
         is_aborted = (case.shape, case.reaction, outcome) == ("atomic", "keep", "failed")
-        if outcome != expected and not is_aborted:
+        # A step that is still waiting for its connection at a shutdown suspends the job.
+        is_suspended = (case.kind, case.shape, outcome) == ("shutdown", "async_step", "retryable")
+        is_suspended &= not self._file(case, ".started").exists()
+        if outcome != expected and not (is_aborted or is_suspended):
             yield f"is {outcome} instead of {expected}: {message}"
         if case.kind == "timeout" and "kept running" in message:
             yield "was not interrupted"

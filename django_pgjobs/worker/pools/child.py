@@ -48,6 +48,7 @@ from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
+from ..run.sharing import share_nothing
 from ..run.snapshots import Snapshot, take_snapshot
 from ..startup import run_in_project
 from ..watchdog import resident_bytes, stack_of_thread
@@ -315,6 +316,7 @@ class Child:
                 self._sending.acquire()
                 _dying.set()
                 _thread.interrupt_main(signal.SIGTERM)
+                share_nothing(attempt.context)
                 end_leftovers(attempt.context)
         finally:
             os.killpg(os.getpid(), signal.SIGKILL)

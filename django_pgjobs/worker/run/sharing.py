@@ -150,7 +150,7 @@ class _Searches:
 
 _searches: Final = _Searches()
 
-#: The contexts of the attempts that were running at the shutdown timeout, by their ``id()``.
+#: The contexts of the attempts that end with their process, by their ``id()``.
 _last: Final = WeakValueDictionary[int, JobContext]()
 
 
@@ -160,5 +160,5 @@ def find_shared(job: JobContext) -> Mapping[int, Any]:
 
 
 def share_nothing(job: JobContext) -> None:
-    """Note that no job follows this one. The worker might exit before a search has ended."""
+    """Note that no job follows this one. The process might exit before a search has ended."""
     _last[id(job)] = job
