@@ -141,7 +141,8 @@ def _class_facts(path, cls):
         yield from (f"value {path}.{name} {one.value}" for name, one in cls.__members__.items())
         return
     if path.rpartition(".")[2] in FIELDS_ONLY:
-        yield from (f"attribute {path}.{one.name}" for one in dataclasses.fields(cls) if one.init)
+        names = [one.name for one in dataclasses.fields(cls) if one.init]
+        yield from (f"attribute {path}.{name}" for name in names if name[0] != "_")
         return
     if issubclass(cls, BaseException):
         yield from (f"base {path} {base.__name__}" for base in cls.__mro__[1:-1])
