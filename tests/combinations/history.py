@@ -132,6 +132,7 @@ class Life:
     status: str | None = None
     result: object = None
     message: str = ""
+    fingerprint: str | None = None
     runs: list = field(default_factory=list)
     attempts: list = field(default_factory=list)
     cancels: list = field(default_factory=list)
@@ -153,6 +154,9 @@ class Life:
     @property
     def is_unneeded(self):
         """Whether it was cancelled in a way that is no failure."""
+        # A manual cancellation that comes just too late replaces the message.
+        if self.cancels and self.fingerprint == "unneeded":
+            return True
         return self.is_superseded or self.message.endswith(("nothing failed.", "was not needed."))
 
     @property
@@ -299,7 +303,7 @@ class History:
             life.status, life.ended, life.gone = "cancelled", -inf, life.next.committed
         for line in self.events("finished", **same):
             life.status, life.result, life.gone = line.status, line.result, line.at
-            life.message = line.message or ""
+            life.message, life.fingerprint = line.message or "", line.fingerprint
             life.ended = max([line.ended_at, *(run.owned_until for run in life.runs)])
         # A job that was claimed and never ran may have counted as started, unless it was still
         # waiting when the scenario cancelled it.

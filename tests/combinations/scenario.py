@@ -105,6 +105,7 @@ class ScenarioPlayer:
                 status=row.status,
                 result=row.result,
                 message=row.error_message,
+                fingerprint=row.fingerprint,
                 claimed_at=row.locked_at and row.locked_at.timestamp(),
                 ended_at=row.completed_at.timestamp(),
             )
