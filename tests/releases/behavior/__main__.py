@@ -26,13 +26,15 @@ def main() -> int:
     reasons = exceptions_of(release)
     with tempfile.TemporaryDirectory(prefix="pgjobs-behavior-") as name:
         folder = stage(release, Path(name))
-        outcomes = run_tests(folder, "-n", options.workers, "--dist=worksteal", *options.tests)
+        # Some of them would wait for minutes for what no longer happens.
+        chosen = [*options.tests, *(f"--deselect={test}" for test in reasons)]
+        outcomes = run_tests(folder, "-n", options.workers, "--dist=worksteal", *chosen)
         failed = {test for test, outcome in outcomes.items() if outcome == "failed"}
         # A release's tests can't be fixed, and some need more CPU than the others leave them.
-        if again := sorted(failed - reasons.keys()):
+        if again := sorted(failed):
             print("Running again, one at a time:", *again, sep="\n    ", flush=True)
             outcomes |= run_tests(folder, *again)
-    for test in sorted(failed & reasons.keys()):
+    for test in sorted(reasons):
         print(f"Known exception: {test}\n    {reasons[test]}")
     problems = judge(outcomes, reasons)
     passed = list(outcomes.values()).count("passed")
