@@ -50,6 +50,9 @@ FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 #: The fingerprint of a job that was cancelled because it had expired.
 EXPIRED = "expired"
 
+#: A job that was in flight in this many lost processes is suspected of killing them.
+SUSPECT_AFTER = 2
+
 #: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive brings back
 #: a DEAD or CANCELLED job, and blocks the dependents that its failure had let go.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {

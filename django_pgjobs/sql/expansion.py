@@ -3,10 +3,10 @@
 A file in ``fragments/`` holds the fragments of one subject, separated by blank lines. The first
 comment line of each gives its name and parameters::
 
-    -- has_expired(job): whether the job's deadline has passed.
-    (@job.expires_at <= statement_timestamp())
+    -- runs_once(job): whether a job may start only once.
+    (@job.max_attempts = 1)
 
-A statement or another fragment uses it as ``@has_expired(jobs_active)``. The expansion is
+A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expansion is
 textual, so the planner sees the same statement as if it had been written out.
 """
 
@@ -18,6 +18,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
+from ..states import SUSPECT_AFTER
 
 FOLDER: Final = "fragments"
 
@@ -25,7 +26,10 @@ _SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
 _USE: Final = re.compile(r"@(\w+)\(")
 _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
-_CONSTANTS: Final = {f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()}
+_CONSTANTS: Final = {
+    "SUSPECT_AFTER": str(SUSPECT_AFTER),
+    **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
+}
 
 
 class Fragment(NamedTuple):

@@ -626,12 +626,12 @@ MUTANTS = [
     ),
     Mutant(
         "start what has expired",
-        {"claim/claim_jobs": [("job.expires_at IS NULL", "true")]},
+        {"claim/claim_jobs": [("job.expires_at IS NOT NULL", "false")]},
         oracle=what_has_expired_is_not_started,
     ),
     Mutant(
         "start what has expired of one tenant",
-        {"claim/claim_jobs_of_tenant": [("job.expires_at IS NULL", "true")]},
+        {"claim/claim_jobs_of_tenant": [("job.expires_at IS NOT NULL", "false")]},
         oracle=what_has_expired_is_not_started,
     ),
     Mutant(
@@ -759,12 +759,12 @@ MUTANTS = [
     ),
     Mutant(
         "reap a suspect like any other",
-        {"maintain/reap_leases": [("WHEN found.losses >= 2 AND", "WHEN false AND")]},
+        {"maintain/reap_leases": [("SELECT found.is_suspect AND", "SELECT false AND")]},
         oracle=a_suspect_is_buried,
     ),
     Mutant(
         "bury every suspect of a lost worker",
-        {"maintain/reap_leases": [("AND NOT owners.had_company THEN", "THEN")]},
+        {"maintain/reap_leases": [("AND NOT owners.had_company AS", "AS")]},
         oracle=suspects_in_company_are_not_buried,
     ),
     Mutant(

@@ -50,6 +50,11 @@ def test_each_fragment_is_defined_once_and_used():
         ("INSERT INTO jobs_completed", ["record_job"]),
         ("pgjobs_after_end", []),
         ("DependencyNotMet", []),
+        ("? 'celery'", []),
+        ("losses >= ", []),
+        ("max_attempts THEN 'dead'", []),
+        # It gives the planner the range of an index.
+        ("jobs_active.expires_at <=", ["expire_jobs"]),
         *((f"'{prefix}'", []) for prefix in PREFIXES.values()),
     ],
 )

@@ -23,7 +23,7 @@ WITH found AS MATERIALIZED (
         job.held_by,
         job.attempt,
         job.keeps_turn,
-        @expires_by(job, due.scheduled_at) AS is_expired,
+        @has_expired(job, due.scheduled_at) AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
     FROM (SELECT @start_time(%(scheduled_at)s::timestamptz, %(delay)s::interval) AS scheduled_at) AS due
@@ -59,7 +59,7 @@ planned AS MATERIALIZED (
             ELSE 'scheduled'
         END::job_status AS status
     FROM found
-    WHERE found.is_expired IS NOT TRUE
+    WHERE NOT found.is_expired
 ),
 moved AS (
     UPDATE jobs_active

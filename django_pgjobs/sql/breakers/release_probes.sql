@@ -14,7 +14,7 @@ WITH picked AS MATERIALIZED (
     SELECT jobs_active.ctid
     FROM jobs_active
     WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
-        AND @is_unexpired(jobs_active, clock_timestamp())
+        AND NOT @has_expired(jobs_active, clock_timestamp())
         AND jobs_active.queue_name <> ALL (
             ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
         )

@@ -36,7 +36,7 @@ near AS MATERIALIZED (
         FROM jobs_active AS job
         WHERE @is_pending_in(job, fronts.epoch, %(queue)s::text, fronts.tenant_id)
             AND (job.claim_order, job.id) >= (fronts.claim_order, fronts.job_id)
-            AND @is_unexpired(job, (SELECT now FROM clock))
+            AND NOT @has_expired(job, (SELECT now FROM clock))
         ORDER BY job.claim_order, job.id
         LIMIT %(reach)s::integer
     ) AS urgent
@@ -49,7 +49,7 @@ picked AS MATERIALIZED (
         SELECT near.ctid
         FROM near
         WHERE near.job_name = %(job_name)s::text
-            AND near.losses < 2
+            AND NOT @is_suspect(near)
             AND jsonb_build_object('data', near.meta -> 'data', 'language', near.meta -> 'language') = %(meta)s::jsonb
         ORDER BY near.claim_order, near.id
     ) AS fitting

@@ -159,7 +159,7 @@ picked AS MATERIALIZED (
                     CASE WHEN NOT %(first_takes_all)s::boolean THEN quotas.claim_orders[n + 1] END,
                     9223372036854775807
                 )
-                AND @is_unexpired(job, (SELECT now FROM clock))
+                AND NOT @has_expired(job, (SELECT now FROM clock))
             ORDER BY job.claim_order, job.id
             LIMIT quotas.quota
             FOR NO KEY UPDATE SKIP LOCKED

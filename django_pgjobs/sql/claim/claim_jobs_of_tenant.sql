@@ -38,7 +38,7 @@ picked AS MATERIALIZED (
         WHERE @is_pending_in(job, fronts.epoch, %(queue)s::text, fronts.tenant_id)
             AND (job.claim_order, job.id) >= (fronts.claim_order, fronts.job_id)
             AND job.claim_order <= fronts.last
-            AND @is_unexpired(job, (SELECT now FROM clock))
+            AND NOT @has_expired(job, (SELECT now FROM clock))
         ORDER BY job.claim_order, job.id
         LIMIT %(limit)s::integer
         FOR NO KEY UPDATE SKIP LOCKED

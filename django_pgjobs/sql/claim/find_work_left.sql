@@ -11,7 +11,7 @@ SELECT EXISTS (
     SELECT FROM jobs_active AS job
     WHERE job.status NOT IN ('running', 'blocked')
         AND job.scheduled_at <= statement_timestamp()
-        AND @is_unexpired(job, statement_timestamp())
+        AND NOT @has_expired(job, statement_timestamp())
         AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
         AND job.queue_name NOT IN (SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
         AND job.tenant_id NOT IN (

@@ -8,8 +8,7 @@
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Only the owner of a running attempt can move its job. If cancellation was requested in the meantime,
--- the job is left to end_attempts, unless it is too late: an atomic job has committed, and a Celery task
--- has stored its result and continued its chain.
+-- the job is left to end_attempts, unless it is too late for that.
 --
 -- Returns `id`, `status` (completed) and `batch_id` (null if it cannot have dependents)
 -- of each job that was moved. For the others, see resolve_attempts.
@@ -31,7 +30,7 @@ WITH finished AS (
         ORDER BY unordered.id
     ) AS given
     WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
-        AND (NOT jobs_active.cancel_requested OR jobs_active.meta ? 'celery' OR @receipt(jobs_active.id) IS NOT NULL)
+        AND (NOT jobs_active.cancel_requested OR @is_success_irrevocable(jobs_active))
     RETURNING @kept_columns(jobs_active),
         'completed' AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,

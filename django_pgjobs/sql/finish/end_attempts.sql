@@ -23,18 +23,13 @@
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
--- The first matching rule gives the job's new status:
---     superseded by newer arguments                    -> blocked, until cancel_superseded
---     cancel was requested, or outcome is cancelled    -> cancelled  (history)
---     released after its only attempt started          -> dead       (history)
---     released without a delay                         -> pending, attempt not counted
---     snoozed, released                                -> retryable, attempt not counted
---     timeout, lost before its start, up to 3 times    -> retryable, attempt not counted
---     failed, timeout, lost: may not be retried        -> dead       (history)
---     failed, timeout while its breaker is not closed  -> retryable, attempt not counted,
---                                                         unless that was its only one
---     failed, timeout, lost: the last attempt          -> dead       (history)
---     failed, timeout, lost                            -> failed, retried after the backoff
+-- next_status gives the job's new status. The first matching line says what the attempt means for it:
+--     released after its only attempt started          -> fatal
+--     snoozed, released                                -> not counted
+--     timeout, lost before its start, up to 3 times    -> not counted
+--     may not be retried, or was its only attempt      -> fatal
+--     failed, timeout while its breaker is not closed  -> not counted
+--     failed, timeout, lost                            -> counted
 --
 -- A job released without a delay keeps its position among its tenant's jobs: its turn had come, and
 -- its worker had to stop.
@@ -58,75 +53,36 @@
 -- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
-    SELECT unordered.id,
-        unordered.fence_token,
-        unordered.outcome,
-        unordered.may_retry,
-        unordered.delay,
-        unordered.backoff_base,
-        unordered.backoff_cap,
-        unordered.spread,
-        unordered.error_class,
-        unordered.error_message,
-        unordered.traceback,
-        unordered.fingerprint,
-        unordered.log,
-        unordered.breaker,
-        unordered.payload,
-        unordered.max_attempts,
-        unordered.has_started,
-        unordered.outages
-    FROM unnest(
-        %(ids)s::bigint[],
-        %(fence_tokens)s::bigint[],
-        %(outcomes)s::text[],
-        %(may_retry)s::boolean[],
-        %(delays)s::interval[],
-        %(backoff_bases)s::interval[],
-        %(backoff_caps)s::interval[],
-        %(spreads)s::interval[],
-        %(error_classes)s::text[],
-        %(error_messages)s::text[],
-        %(tracebacks)s::text[],
-        %(fingerprints)s::text[],
-        %(logs)s::text[],
-        %(breakers)s::text[],
-        %(payloads)s::text[],
-        %(max_attempts)s::integer[],
-        %(has_started)s::boolean[],
-        %(outages)s::text[]
-    ) AS unordered (
-        id,
-        fence_token,
-        outcome,
-        may_retry,
-        delay,
-        backoff_base,
-        backoff_cap,
-        spread,
-        error_class,
-        error_message,
-        traceback,
-        fingerprint,
-        log,
-        breaker,
-        payload,
-        max_attempts,
-        has_started,
-        outages
-    )
-    ORDER BY unordered.id
+    SELECT unnest(%(ids)s::bigint[]) AS id,
+        unnest(%(fence_tokens)s::bigint[]) AS fence_token,
+        unnest(%(outcomes)s::text[]) AS outcome,
+        unnest(%(may_retry)s::boolean[]) AS may_retry,
+        unnest(%(delays)s::interval[]) AS delay,
+        unnest(%(backoff_bases)s::interval[]) AS backoff_base,
+        unnest(%(backoff_caps)s::interval[]) AS backoff_cap,
+        unnest(%(spreads)s::interval[]) AS spread,
+        unnest(%(error_classes)s::text[]) AS error_class,
+        unnest(%(error_messages)s::text[]) AS error_message,
+        unnest(%(tracebacks)s::text[]) AS traceback,
+        unnest(%(fingerprints)s::text[]) AS fingerprint,
+        unnest(%(logs)s::text[]) AS log,
+        unnest(%(breakers)s::text[]) AS breaker,
+        unnest(%(payloads)s::text[]) AS payload,
+        unnest(%(max_attempts)s::integer[]) AS max_attempts,
+        unnest(%(has_started)s::boolean[]) AS has_started,
+        unnest(%(outages)s::text[]) AS outages
+    ORDER BY id
 ),
 owned AS MATERIALIZED (
     SELECT @attempt_columns(job),
-        CASE WHEN job.cancel_requested THEN 'cancelled' WHEN verdict.is_interrupted THEN 'lost' ELSE given.outcome END AS outcome,
+        CASE WHEN job.cancel_requested THEN 'cancelled' WHEN cause.is_interrupted THEN 'lost' ELSE given.outcome END AS outcome,
         given.delay,
         given.backoff_base,
         given.backoff_cap,
         given.spread,
-        CASE WHEN verdict.is_interrupted THEN 'django_pgjobs.exceptions.JobInterrupted' ELSE given.error_class END AS error_class,
+        CASE WHEN cause.is_interrupted THEN 'django_pgjobs.exceptions.JobInterrupted' ELSE given.error_class END AS error_class,
         CASE
-            WHEN verdict.is_interrupted
+            WHEN cause.is_interrupted
             THEN 'The job was interrupted after it started. It has max_attempts=1, so it will not run again. '
                 || 'Check what it has already done before you redrive it. '
                 || coalesce(given.error_message, 'Its worker stopped or could not record its outcome.')
@@ -135,36 +91,14 @@ owned AS MATERIALIZED (
         job.is_unstarted,
         given.outages,
         given.traceback,
-        CASE WHEN verdict.is_interrupted THEN @fingerprint_of('interrupted') ELSE given.fingerprint END AS fingerprint,
+        CASE WHEN cause.is_interrupted THEN @fingerprint_of('interrupted') ELSE given.fingerprint END AS fingerprint,
         given.log,
         given.payload,
         given.max_attempts,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
-        CASE
-            WHEN job.is_superseded THEN 'blocked'
-            WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
-            WHEN verdict.is_interrupted THEN 'dead'
-            WHEN given.outcome = 'released' AND given.delay = interval '0' THEN 'pending'
-            WHEN given.outcome IN ('snoozed', 'released') THEN 'retryable'
-            WHEN job.is_unstarted AND job.losses < 3 THEN 'retryable'
-            WHEN NOT given.may_retry OR job.runs_once THEN 'dead'
-            WHEN given.outcome <> 'lost'
-                AND (
-                    EXISTS (
-                        SELECT FROM breakers
-                        WHERE breakers.state <> 'closed'
-                            AND breakers.keyed_by IS NULL
-                            AND job.job_name = ANY (breakers.job_names)
-                    )
-                    OR EXISTS (
-                        SELECT FROM breakers
-                        WHERE breakers.state <> 'closed'
-                            AND breakers.name = given.breaker
-                    )
-                ) THEN 'retryable'
-            WHEN job.attempt >= job.max_attempts THEN 'dead'
-            ELSE 'failed'
-        END::job_status AS status
+        @next_status(
+            job, job.is_superseded, verdict.is_cancelled, verdict.is_fatal, verdict.is_uncounted, verdict.uncounted_status
+        ) AS status
     FROM given
     CROSS JOIN LATERAL (
         SELECT @attempt_columns(jobs_active),
@@ -181,7 +115,27 @@ owned AS MATERIALIZED (
         FOR UPDATE
     ) AS job
     CROSS JOIN LATERAL (
-        SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AS is_interrupted
+        SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AS is_interrupted,
+            given.outcome IN ('snoozed', 'released') OR job.is_unstarted AND job.losses < 3 AS is_requeued,
+            EXISTS (
+                SELECT FROM breakers
+                WHERE breakers.state <> 'closed'
+                    AND breakers.keyed_by IS NULL
+                    AND job.job_name = ANY (breakers.job_names)
+            ) OR EXISTS (
+                SELECT FROM breakers
+                WHERE breakers.state <> 'closed'
+                    AND breakers.name = given.breaker
+            ) AS is_breaker_open
+    ) AS cause
+    CROSS JOIN LATERAL (
+        SELECT job.cancel_requested OR given.outcome = 'cancelled' AS is_cancelled,
+            cause.is_interrupted OR NOT cause.is_requeued AND (NOT given.may_retry OR job.runs_once) AS is_fatal,
+            cause.is_requeued OR given.outcome <> 'lost' AND cause.is_breaker_open AS is_uncounted,
+            CASE
+                WHEN given.outcome = 'released' AND given.delay = interval '0' THEN 'pending'
+                ELSE 'retryable'
+            END AS uncounted_status
     ) AS verdict
 ),
 recorded AS (

@@ -1,5 +1,6 @@
--- expires_by(job, time): whether a row of jobs_active would have expired by a start time; null if it has no expiry.
-(@job.expires_at <= @time AND @job.started_at IS NULL)
+-- has_expired(job, time): whether it is too late, at a time, for a row of jobs_active to start. Never null.
+-- Expiry only applies until the job's first start.
+(@job.expires_at IS NOT NULL AND @job.expires_at <= @time AND @job.started_at IS NULL)
 
 -- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
 'expired'

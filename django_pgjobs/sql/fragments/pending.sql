@@ -71,6 +71,3 @@ SELECT 'maintenance', @action, @subject, 'Its pause has ended.' FROM due
 
 -- tenant_room(tenant): one row with the `room` that a tenant has under its cap; none if it has no cap.
 SELECT room_under_cap(tenant_id) AS room FROM tenant_config WHERE tenant_id = @tenant AND max_concurrent_jobs IS NOT NULL
-
--- is_unexpired(job, time): whether a job may be claimed at a time. Expiry only applies until its first start.
-(@job.expires_at IS NULL OR @job.expires_at > @time OR @job.started_at IS NOT NULL)

@@ -46,7 +46,7 @@ locked AS MATERIALIZED (
                 )
             )
             AND NOT @has_started(jobs_active)
-            AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
+            AND NOT @has_expired(jobs_active, statement_timestamp())
             AND NOT @is_parent_gate(jobs_active.held_by)
         LIMIT 1
         FOR NO KEY UPDATE SKIP LOCKED

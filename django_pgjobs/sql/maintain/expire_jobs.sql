@@ -13,8 +13,9 @@ WITH expired AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.expires_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
         AND jobs_active.status <> 'running'
-        -- Without CASE and statistics, the planner assumes that IS NULL is rare, and chooses a sort.
-        AND CASE WHEN jobs_active.started_at IS NULL THEN true END
+        -- The conditions above select the range of the index. Without CASE and statistics, the planner
+        -- assumes that few rows in it have expired, and chooses a sort.
+        AND CASE WHEN @has_expired(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp())) THEN true END
     ORDER BY jobs_active.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED

@@ -6,17 +6,14 @@
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- now           timestamptz  null for the server's clock
 --
---     superseded                -> blocked, until cancel_superseded
---     cancellation requested    -> cancelled  (history)
---     a suspect that ran alone  -> dead       (history)
---     the last attempt          -> dead       (history)
---     otherwise                 -> failed: retried immediately until two attempts are used, then with backoff
+-- next_status gives the job's new status. The attempt is fatal for a suspect that ran alone. A job is
+-- retried immediately until two attempts are used, then with backoff.
 --
 -- If the worker had several jobs in flight, any one of them may have killed it, so the attempt is not
 -- counted for any. But a job with max_attempts = 1 runs again if and only if it had not started.
 --
--- A job that was in flight in two lost processes becomes a suspect, and from then on runs in a child
--- process. Losing the whole worker only proves a suspect guilty if the worker had no other job: hundreds
+-- A suspect (see is_suspect) runs in a child process.
+-- Losing the whole worker only proves a suspect guilty if the worker had no other job: hundreds
 -- of suspects may have been waiting there. Their attempts do count, so a job that kills workers ends up dead.
 --
 -- Everything needed is on the row, so this works in a process without the handlers' code. A lease that was
@@ -31,7 +28,7 @@
 WITH found AS MATERIALIZED (
     SELECT @attempt_columns(jobs_active),
         jobs_active.max_attempts,
-        jobs_active.losses,
+        @is_suspect(jobs_active) AS is_suspect,
         @is_superseded(jobs_active) AS is_superseded,
         @runs_once(jobs_active) AS runs_once,
         @runs_once(jobs_active) AND NOT @has_used_only_attempt(jobs_active) AS is_unstarted,
@@ -64,22 +61,21 @@ owners AS MATERIALIZED (
 expired AS MATERIALIZED (
     SELECT @attempt_columns(found),
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
-        found.losses >= 2 AND NOT owners.had_company AS is_pill,
+        verdict.is_pill,
         found.is_unstarted,
         verdict.is_uncounted OR found.is_superseded AS is_uncounted,
-        CASE
-            WHEN found.is_superseded THEN 'blocked'
-            WHEN found.cancel_requested THEN 'cancelled'
-            WHEN found.losses >= 2 AND NOT owners.had_company THEN 'dead'
-            WHEN verdict.is_uncounted THEN 'failed'
-            WHEN found.attempt >= found.max_attempts THEN 'dead'
-            ELSE 'failed'
-        END::job_status AS status,
+        @next_status(
+            found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
+        ) AS status,
         @fingerprint_of('lost ' || found.job_name) AS fingerprint
     FROM found
     JOIN owners ON owners.locked_by = found.locked_by
     CROSS JOIN LATERAL (
-        SELECT CASE WHEN found.runs_once THEN found.is_unstarted ELSE owners.had_company AND found.losses < 2 END AS is_uncounted
+        SELECT found.is_suspect AND NOT owners.had_company AS is_pill,
+            CASE
+                WHEN found.runs_once THEN found.is_unstarted
+                ELSE owners.had_company AND NOT found.is_suspect
+            END AS is_uncounted
     ) AS verdict
     -- An atomic job that has committed can only be completed.
     WHERE @receipt(found.id) IS NULL

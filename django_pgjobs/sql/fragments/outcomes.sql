@@ -1,0 +1,20 @@
+-- What becomes of a job when its attempt ends, whether its worker or the reaper records that.
+
+-- next_status(job, is_superseded, is_cancelled, is_fatal, is_uncounted, uncounted_status): the status after an unsuccessful attempt.
+-- A fatal attempt is the job's last, however many are left. An uncounted one uses none of them up.
+-- A superseded job stays blocked until cancel_superseded has handed over its dependents.
+CASE
+    WHEN @is_superseded THEN 'blocked'
+    WHEN @is_cancelled THEN 'cancelled'
+    WHEN @is_fatal THEN 'dead'
+    WHEN @is_uncounted THEN @uncounted_status
+    WHEN @job.attempt >= @job.max_attempts THEN 'dead'
+    ELSE 'failed'
+END::job_status
+
+-- is_suspect(job): whether a job was in flight in so many lost processes that it may be what kills them.
+(@job.losses >= @SUSPECT_AFTER)
+
+-- is_success_irrevocable(job): whether it is too late to cancel a job whose handler has returned.
+-- A Celery task has stored its result and continued its chain, and an atomic job has committed.
+(@job.meta ? 'celery' OR @receipt(@job.id) IS NOT NULL)
