@@ -32,7 +32,9 @@ CLIENT_NAMES: Final = {
 WORKER_NAMES: Final = CLIENT_NAMES | {
     "billiard.pool:ApplyResult": "_write_to",
     "celery:_state": "_set_task_join_will_block",
-    "celery.app:trace": "build_tracer setup_worker_optimizations LOG_RECEIVED",
+    "celery.app:trace": (
+        "build_tracer setup_worker_optimizations reset_worker_optimizations LOG_RECEIVED"
+    ),
     "celery.worker.request:Request": "_payload _context _announce_revoked _already_cancelled",
     "celery.worker:state": "revoked revoked_stamps active_requests should_stop should_terminate",
 }
@@ -80,6 +82,11 @@ def _django_fixups(app: Any) -> list[Any]:
 def become_worker(app: Any, hostname: str) -> None:
     """Make ``app`` the default of all threads, and let a task's own ``__call__`` use super()."""
     trace.setup_worker_optimizations(app, hostname)
+
+
+def stop_being_worker(app: Any) -> None:
+    """Remove the patch of ``Task.__call__`` that ``become_worker`` has made."""
+    trace.reset_worker_optimizations(app)
 
 
 def forbid_waiting() -> None:

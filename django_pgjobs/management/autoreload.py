@@ -18,11 +18,12 @@ import sys
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from pathlib import Path
-from threading import Thread
+from threading import Event, Thread
 from typing import Final
 
 from django.utils.autoreload import StatReloader, autoreload_started, file_changed
 
+from ..worker.process_changes import undo_with
 from .stop_signals import reset_stop_signals
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -84,7 +85,9 @@ class Reloader:
 
     def start(self) -> None:
         """Watch in a thread, until a file has changed and the project still loads."""
-        Thread(target=self._watch, name="pgjobs-reloader", daemon=True).start()
+        stopping = Event()
+        undo_with(stopping.set)
+        Thread(target=self._watch, args=[stopping], name="pgjobs-reloader", daemon=True).start()
 
     def restart(self, *, is_stopped: Callable[[], bool]) -> None:
         """Replace this process with the same command, if the worker was stopped for a reload.
@@ -106,10 +109,12 @@ class Reloader:
         os.chdir(self._folder)
         os.execv(sys.executable, _command())
 
-    def _watch(self) -> None:
+    def _watch(self, stopping: Event) -> None:
         next(self._changes)
         logger.info("watching the code for changes")
         for changed in self._changes:
+            if stopping.is_set():
+                return
             if changed:
                 logger.info("code changed: files=%s first=%s", len(changed), changed[0])
                 if self._loads():

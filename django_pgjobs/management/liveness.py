@@ -15,8 +15,7 @@ from argparse import ArgumentParser
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from threading import Thread, current_thread
-from time import sleep
+from threading import Event, Thread, current_thread
 from typing import Final
 
 from django.core.management.base import CommandError
@@ -24,6 +23,7 @@ from django.core.management.base import CommandError
 from ..conf import PgJobsSettings
 from ..maintenance.maintainer import Maintainer
 from ..store.connections.sessions import RESPONSE_FACTOR
+from ..worker.process_changes import undo_with
 from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread, vital_loops
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -57,13 +57,16 @@ def start_liveness(file: Path | None = None) -> None:
             raise CommandError(f"Cannot write to --alive-file: {error}") from None
     signs = LivenessReporter(file=file, address=_watchdog_address())
     if signs.file is not None or signs.address is not None:
-        Thread(target=signs.run, name="pgjobs-liveness", daemon=True).start()
+        stopping = Event()
+        undo_with(stopping.set)
+        Thread(target=signs.run, args=[stopping], name="pgjobs-liveness", daemon=True).start()
 
 
 def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
     """Run maintenance in this thread. While it hangs, the process stops reporting liveness."""
     limit = _SLOW_STATEMENTS * settings.statement_timeout * RESPONSE_FACTOR
-    vital_loops.append(StallDetector(current_thread(), lambda: maintainer.progress, limit))
+    vital_loops.append(own := StallDetector(current_thread(), lambda: maintainer.progress, limit))
+    undo_with(vital_loops.remove, own)
     maintainer.run()
 
 
@@ -80,11 +83,11 @@ class LivenessReporter:
     address: str | None = None
     _is_alive: bool = True
 
-    def run(self) -> None:
-        """Report liveness for as long as the process runs."""
-        while True:
+    def run(self, stopping: Event) -> None:
+        """Report liveness until ``stopping`` is set."""
+        while not stopping.is_set():
             self.give()
-            sleep(CHECK_EVERY)
+            stopping.wait(CHECK_EVERY)
 
     def give(self) -> None:
         """Report liveness once, unless a loop has stalled."""

@@ -62,6 +62,11 @@ class ParsingCommand(BaseCommand):
 
     _parser: CommandParser | None = None
 
+    @property
+    def owns_process(self) -> bool:
+        """Whether the command was given on the command line, and not to ``call_command()``."""
+        return getattr(self, "_called_from_command_line", False)
+
     def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
         self._parser = super().create_parser(prog_name, subcommand, **kwargs)
         watch_repeats(self._parser, self.single_action)
@@ -106,7 +111,7 @@ class PrintingCommand(ParsingCommand):
 
     def is_interactive(self, options: dict[str, Any]) -> bool:
         """Return whether a person typed the command at a terminal, and may be asked."""
-        is_typed = getattr(self, "_called_from_command_line", False) and not options["no_input"]
+        is_typed = self.owns_process and not options["no_input"]
         return bool(is_typed and sys.stdin and sys.stdin.isatty() and sys.stdout.isatty())
 
     def ask(self, question: str) -> None:

@@ -6,19 +6,22 @@ import atexit
 import os
 import signal
 import sys
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from itertools import count
 from math import inf
-from threading import Thread
 from time import monotonic, sleep
 from typing import Final, NoReturn, TypeVar
 
 from django.core.management.base import CommandError
 
 from ..worker.forks import isolate_forks, terminate_children
+from ..worker.process_changes import undo_with
 
 Result = TypeVar("Result")
 
@@ -53,7 +56,7 @@ def handle_stop_signals(
 ) -> None:
     """Shut down gracefully on the first SIGTERM, SIGINT or SIGHUP, and immediately on a later one.
 
-    Under nohup, SIGHUP stays ignored.
+    Under nohup, SIGHUP stays ignored. Outside the main thread, no signal is handled.
 
     Args:
         stop: called once with the number of the first signal. It runs in a signal handler.
@@ -82,7 +85,21 @@ def handle_stop_signals(
     isolate_forks()
     # Registered first, so it runs last. The interpreter shuts down without our handlers, and a
     # late signal must not change the exit code of a process that has stopped gracefully.
-    atexit.register(_set_handlers, signal.SIG_IGN)
+    atexit.register(ignore := partial(_set_handlers, signal.SIG_IGN))
+    undo_with(atexit.unregister, ignore)
+
+
+@contextmanager
+def restoring_stop_signals() -> Iterator[None]:
+    """Put the current handlers back at the end of a block."""
+    handlers = {number: signal.getsignal(number) for number in STOP_SIGNALS}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            if signal.getsignal(number) is not handler:
+                # None stands for a handler that C code has installed, which Python can't restore.
+                _set_handler(number, handler or signal.SIG_DFL)
 
 
 def reset_stop_signals() -> None:
@@ -114,27 +131,67 @@ def run_in_thread(
     return future.result()
 
 
-def exit_process(code: int, *, at_once: bool = False) -> NoReturn:
-    """Exit even if the project's threads or atexit functions hang. ``at_once`` skips atexit."""
-    # First, because a handler may hold the lock of a stream.
-    with suppress(RuntimeError):
-        Thread(target=_exit_after_timeout, args=[code], name="pgjobs-exit", daemon=True).start()
-    for stream in (sys.stdout, sys.stderr):
-        # A stream may be closed, or None.
-        with suppress(AttributeError, OSError, ValueError):
-            stream.flush()
-    if at_once:
-        terminate_children()
+@dataclass(frozen=True, slots=True)
+class Exit:
+    """How a worker, a supervisor or maintenance has ended.
+
+    Attributes:
+        code: the exit code.
+        has_unfinished_handlers: handlers are still running, though their jobs have been requeued.
+        needs_restart: the worker has failed, and only a new process would run jobs again.
+    """
+
+    code: int = 0
+    has_unfinished_handlers: bool = False
+    needs_restart: bool = False
+
+    def exit_process(self) -> NoReturn:
+        """Exit even if the project's threads or atexit functions hang."""
+        # First, because a handler may hold the lock of a stream.
+        _limit_exit(self.code)
+        for stream in (sys.stdout, sys.stderr):
+            # A stream may be closed, or None.
+            with suppress(AttributeError, OSError, ValueError):
+                stream.flush()
+        if self.has_unfinished_handlers:
+            # Skip the atexit functions, which might wait for the handlers.
+            terminate_children()
+            os._exit(self.code)
+        sys.exit(self.code)
+
+    def report_to_caller(self) -> None:
+        """Return, or raise SystemExit after a failure, so that a script exits with the code."""
+        if self.has_unfinished_handlers or self.needs_restart:
+            # Whenever the caller exits, Python may wait forever for a handler's threads, and only
+            # this hook runs before that. The code is never 0, which could hide a later failure.
+            exiting = threading.Event()
+            with suppress(RuntimeError):
+                threading._register_atexit(exiting.set)  # type: ignore[attr-defined]
+            _limit_exit(self.code or SHUTDOWN_HUNG, after=exiting)
+        if self.code:
+            sys.exit(self.code)
+
+
+def _limit_exit(code: int, *, after: threading.Event | None = None) -> None:
+    """End the process when ``_EXIT_TIMEOUT`` has passed, from now or from an event."""
+
+    def run() -> None:
+        if after:
+            after.wait()
+        sleep(_EXIT_TIMEOUT)
         os._exit(code)
-    sys.exit(code)
 
-
-def _exit_after_timeout(code: int) -> None:
-    sleep(_EXIT_TIMEOUT)
-    os._exit(code)
+    with suppress(RuntimeError):
+        threading.Thread(target=run, name="pgjobs-exit", daemon=True).start()
 
 
 def _set_handlers(handler: Callable[[int, object], None] | signal.Handlers) -> None:
     for number in STOP_SIGNALS:
         if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:
-            signal.signal(number, handler)
+            _set_handler(number, handler)
+
+
+def _set_handler(number: int, handler: Callable[..., object] | int) -> None:
+    # Only the main thread may set one.
+    with suppress(ValueError):
+        signal.signal(number, handler)

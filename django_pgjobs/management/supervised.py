@@ -29,6 +29,6 @@ def _run(number: int, lifeline: int, maintains: int, text: str) -> NoReturn:
     try:
         run_worker(
             options_of(text), maintains=bool(maintains), lifeline=lifeline, label=f"[{number}]"
-        )
+        ).exit_process()
     except CommandError as error:
         sys.exit(f"CommandError: {error}")

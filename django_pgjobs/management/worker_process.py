@@ -13,11 +13,12 @@ from contextlib import contextmanager
 from datetime import timedelta
 from math import inf
 from threading import Thread
-from typing import Final, NoReturn
+from typing import Final
 
 import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
+from django.db.backends.signals import connection_created
 
 from ..alerts.watcher import alert_threads, watchers_of
 from ..conf import PgJobsSettings, get_settings
@@ -28,6 +29,7 @@ from ..terminal import log_to_stderr
 from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
 from ..worker.pools.process import start_interpreter
+from ..worker.process_changes import changing_logger, undo_with
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.startup import flush_each_line
@@ -38,7 +40,7 @@ from ..worker.worker import StopReason, Worker
 from .autoreload import Reloader
 from .liveness import run_maintenance
 from .preflight import wait_for_schemas
-from .stop_signals import exit_process, handle_stop_signals, run_in_thread
+from .stop_signals import Exit, handle_stop_signals, run_in_thread
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -87,19 +89,24 @@ def run_worker(
     reloads: bool = False,
     lifeline: int | None = None,
     label: str = "",
-) -> NoReturn:
-    """Run a worker, and exit the process when it has stopped.
+    owns_process: bool = True,
+) -> Exit:
+    """Run a worker until it stops.
 
     Args:
         maintains: run maintenance in this process too.
         reloads: drain and restart when the code changes.
         lifeline: a file descriptor that reaches EOF when the worker should stop.
         label: a prefix for each log line on the terminal.
+        owns_process: the process exits when the worker has stopped.
 
     Raises:
         CommandError: the tables are missing or outdated.
     """
-    QueryMonitor(comments=options.settings.comment_queries).start()
+    if not QueryMonitor.is_started:
+        monitor = QueryMonitor(comments=options.settings.comment_queries)
+        monitor.start()
+        undo_with(_stop_monitor, monitor)
     # A job module may apply monkey patches.
     registry.discover()
     _require_threads()
@@ -109,8 +116,9 @@ def run_worker(
     stopper.handle_signals()
     if lifeline is not None:
         stopper.watch_lifeline(lifeline)
-    log_to_stderr(label)
-    LogCapture.start(options.settings, registry)
+    with changing_logger("django_pgjobs"), changing_logger():
+        log_to_stderr(label)
+        LogCapture.start(options.settings, registry)
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
@@ -120,7 +128,7 @@ def run_worker(
         options.served, is_stopped=lambda: stopper.is_stopped, timeout=timeout
     )
     if stopper.is_stopped:
-        exit_process(0)
+        return Exit()
     checks = StartupChecks(
         worker_id=worker.worker_id,
         options=options,
@@ -132,8 +140,9 @@ def run_worker(
     checks.run(reached)
     # A burst worker may be gone before the reaper's grace period is over.
     is_maintained = _maintain_once(reached if maintains and options.until_empty else [], stopper)
-    # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
-    gc.freeze()
+    if owns_process:
+        # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
+        gc.freeze()
     maintained = options.served if maintains else []
     with maintenance_threads(maintained), alert_threads(options.served), checks.checkups():
         reason = run_in_thread(
@@ -143,9 +152,19 @@ def run_worker(
         )
     if reloader and reason is StopReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
-    # Skip atexit functions if handlers are still running: they might wait for the handlers, whose
-    # jobs have already been requeued.
-    exit_process(reason.value or int(not is_maintained), at_once=worker.has_unfinished_handlers)
+    return Exit(
+        reason.value or int(not is_maintained),
+        has_unfinished_handlers=worker.has_unfinished_handlers,
+        needs_restart=reason not in {StopReason.ASKED, StopReason.JOBS_DIED},
+    )
+
+
+def _stop_monitor(monitor: QueryMonitor) -> None:
+    QueryMonitor.is_started = False
+    connection_created.disconnect(dispatch_uid="pgjobs-query-monitor")
+    for connection in connections.all(initialized_only=True):
+        if monitor.execute in connection.execute_wrappers:
+            connection.execute_wrappers.remove(monitor.execute)
 
 
 def _maintain_once(shards: list[PgJobsSettings], stopper: Stopper) -> bool:
@@ -169,15 +188,17 @@ def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
     ]
     for thread in threads:
         thread.start()
-    yield
-    for maintainer in maintainers:
-        maintainer.stop()
-    for thread in threads:
-        thread.join(LAST_STEP.total_seconds())
+    try:
+        yield
+    finally:
+        for maintainer in maintainers:
+            maintainer.stop()
+        for thread in threads:
+            thread.join(LAST_STEP.total_seconds())
 
 
-def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoReturn:
-    """Run ``count`` workers in separate processes, and exit when they have stopped.
+def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
+    """Run ``count`` workers in separate processes, until they have stopped.
 
     With ``maintains``, the first worker also runs maintenance.
 
@@ -208,12 +229,15 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
         supervisor.stop(number)
 
     handle_stop_signals(stop, force=stop)
-    log_to_stderr()
+    with changing_logger("django_pgjobs"):
+        log_to_stderr()
     wait_for_schemas(options.served, is_stopped=lambda: bool(received))
-    connections.close_all()
+    for connection in connections.all(initialized_only=True):
+        if not connection.in_atomic_block:
+            connection.close()
     if received:
-        exit_process(0)
-    exit_process(
+        return Exit()
+    return Exit(
         run_in_thread(
             supervisor.run,
             is_stopping=lambda: bool(received),

@@ -17,7 +17,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cache
 from io import BufferedWriter
@@ -29,6 +29,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ..store.connections.inherited import detach, track, tracked
+from .process_changes import undo_with
 from .run.origins import executor_processes
 
 #: The signals that a worker, or the web server around it, handles in order to shut down.
@@ -39,7 +40,8 @@ _SIGNALS: Final = [
 ]
 
 #: The signal handlers that a child must not keep. Those that a job installs are inherited.
-_handlers: Final[list[object]] = []
+#: There is one list for each call of ``isolate_forks`` that is in effect.
+_handlers: Final[list[Sequence[object]]] = []
 
 #: The parent's connections and pools. Their destructors must not run in the child.
 _kept: Final[list[object]] = []
@@ -60,7 +62,8 @@ def isolate_forks() -> None:
 
     Call it again after installing other signal handlers.
     """
-    _handlers.extend(filter(callable, map(signal.getsignal, _SIGNALS)))
+    _handlers.append(handlers := list(filter(callable, map(signal.getsignal, _SIGNALS))))
+    undo_with(_handlers.remove, handlers)
     _register_hooks()
 
 
@@ -97,6 +100,9 @@ def _finish() -> None:
 
 def _in_child() -> None:
     try:
+        # Python can't remove a fork hook.
+        if not _handlers:
+            return
         _reset_signals()
         _unlock_streams()
         _forget_threads()
@@ -107,7 +113,7 @@ def _in_child() -> None:
 
 def _reset_signals() -> None:
     for number in _SIGNALS:
-        if signal.getsignal(number) in _handlers:
+        if any(signal.getsignal(number) in handlers for handlers in _handlers):
             default = signal.default_int_handler if number is signal.SIGINT else signal.SIG_DFL
             signal.signal(number, default)
     # A web server would read the child's signals from this descriptor and take them for its own.

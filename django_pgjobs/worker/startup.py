@@ -25,6 +25,8 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import BaseCommand, ManagementUtility
 
 from .monkey_patches import is_patched
+from .parent_databases import receive_databases, use_databases
+from .process_changes import undo_with
 
 #: Describes the entry point to a child, and is set only while that runs.
 _CHILD: Final = "DJANGO_PGJOBS_CHILD"
@@ -38,9 +40,14 @@ _entry_point: Final[dict[str, Any]] = {}
 def flush_each_line() -> None:
     """Make ``print()`` show up promptly when the output is a file or a pipe."""
     for stream in (sys.stdout, sys.__stdout__):
-        if isinstance(stream, TextIOWrapper):
-            with suppress(OSError, ValueError):
-                stream.reconfigure(line_buffering=True)
+        if isinstance(stream, TextIOWrapper) and not stream.line_buffering:
+            _set_line_buffering(stream, is_on=True)
+            undo_with(_set_line_buffering, stream, is_on=False)
+
+
+def _set_line_buffering(stream: TextIOWrapper, *, is_on: bool) -> None:
+    with suppress(OSError, ValueError):
+        stream.reconfigure(line_buffering=is_on)
 
 
 def note_embedding(caller: dict[str, Any]) -> None:
@@ -75,6 +82,7 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
     # The parent may be of an older release, if the package was upgraded in place.
     entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD, "[{}, false]"))
     _entry_point.update(entry_point)
+    databases = receive_databases()
     environment, path = dict(os.environ), list(sys.path)
     execute, execute_command = ManagementUtility.execute, BaseCommand.execute
 
@@ -86,7 +94,10 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
         del os.environ[_CHILD]
         if has_importer:
             import_module(_CONFIGURATIONS).install()
+        # Twice, because an app may query a database while it loads, or change the settings.
+        use_databases(databases)
         django.setup()
+        use_databases(databases)
         flush_each_line()
         work()
         sys.exit(0)

@@ -340,3 +340,11 @@ def test_the_command_exits_0_when_healthy(running, capsys):
 
     assert ended.value.code == 0
     assert json.loads(capsys.readouterr().out)["problems"] == []
+
+
+def test_the_command_returns_when_healthy_with_the_new_defaults(running, settings, capsys):
+    settings.PGJOBS = {"DEFAULTS": "0.4"}
+
+    call_command("pgjobs_health")
+
+    assert json.loads(capsys.readouterr().out)["is_healthy"]

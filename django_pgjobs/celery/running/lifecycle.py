@@ -21,6 +21,7 @@ from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
+from ...worker.process_changes import undo_with
 from ...worker.run.connection_cleanup import close_connections
 from .. import internals
 from ..connections import keep_connections
@@ -133,6 +134,7 @@ class CeleryExtension:
     def _start(self) -> None:
         app = self._app
         internals.become_worker(app, HOSTNAME)
+        undo_with(internals.stop_being_worker, app)
         app.loader.init_worker()
         signals.celeryd_init.send(HOSTNAME, instance=self._worker, conf=app.conf, options={})
         signals.worker_init.send(self._worker)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import logging
 import sys
-from functools import cache
 from typing import Any, Final
 
 from celery import signals
 from celery.app.log import TaskFormatter
 
 from ...terminal import stop_logging_to_stderr
+from ...worker.process_changes import changing_logger, once
 from ...worker.run.log_capture import LogCapture
 from .. import internals
 
@@ -22,9 +22,11 @@ from .. import internals
 _OPTIONS: Final = {"loglevel": logging.INFO, "logfile": None, "colorize": False}
 
 
-@cache
+@once
+@changing_logger()
+@changing_logger("celery.task")
 def set_up_logging(app: Any) -> None:
-    """Send Celery's logging signals. Once per process, because receivers add handlers."""
+    """Send Celery's logging signals. Only once, because receivers add handlers."""
     root, conf = logging.getLogger(), app.conf
     # Receivers commonly replace or reformat every handler that they find.
     captures = [one for one in root.handlers if isinstance(one, LogCapture)]

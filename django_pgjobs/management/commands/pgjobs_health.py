@@ -10,6 +10,7 @@ from shutil import get_terminal_size
 from textwrap import fill
 from typing import Any
 
+from ...conf import get_settings
 from ...observability.durations import duration
 from ...observability.status.health_report import report_health
 from ..output import one_line, write_table
@@ -36,7 +37,11 @@ class Command(PrintingCommand):
                     self._print_state(shard)
         else:
             self.stdout.write(json.dumps(health, indent=2))
-        sys.exit(0 if health["is_healthy"] else 1)
+        if not health["is_healthy"]:
+            sys.exit(1)
+        if get_settings().defaults is None:
+            # Callers that were written for 0.3 or earlier read the result from this exception.
+            sys.exit(0)
 
     def _print_problems(self, problems: list[str]) -> None:
         if not problems:

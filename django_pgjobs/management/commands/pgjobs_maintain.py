@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from datetime import timedelta
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 from django.core.management.base import CommandError
 
@@ -16,23 +16,23 @@ from ...maintenance.maintainer import Maintainer
 from ...observability.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
+from ...worker.process_changes import changing_logger
 from ...worker.startup_checks import check_connections, check_schedules
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
-from ..options import Overridable
 from ..preflight import wait_for_schemas
-from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
-from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
+from ..service_command import ServiceCommand
+from ..shard_command import add_shard_option, chosen_shards
+from ..stop_signals import Exit, handle_stop_signals, run_in_thread
 
 #: Extra time after the statement timeout for the current step to finish.
 SLACK: Final = timedelta(seconds=15)
 
 
-class Command(ParsingCommand):
+class Command(ServiceCommand):
     help = (
         "Run the maintenance process, which recovers jobs from lost workers, makes due jobs "
         "pending, fires schedules and manages partitions."
     )
-    single_action = Overridable
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
@@ -43,12 +43,14 @@ class Command(ParsingCommand):
         add_shard_option(parser)
         add_alive_file_option(parser)
 
-    def handle(self, *args: Any, **options: Any) -> None:
+    def serve(self, options: dict[str, Any]) -> Exit | None:
         shards = [get_shards()[alias].settings for alias in chosen_shards(options)]
-        log_to_stderr()
+        with changing_logger("django_pgjobs"):
+            log_to_stderr()
         if not options["once"]:
             start_liveness(options["alive_file"])
             _run_until_stopped(shards)
+            return Exit()
         errors = []
         for settings in shards:
             try:
@@ -57,6 +59,7 @@ class Command(ParsingCommand):
                 errors.append(f"{settings.database}: {error}" if settings.shards else str(error))
         if errors:
             raise CommandError("\n".join(errors))
+        return None
 
 
 def _run_once(settings: PgJobsSettings) -> None:
@@ -68,7 +71,7 @@ def _run_once(settings: PgJobsSettings) -> None:
         raise CommandError("Some maintenance tasks failed. " + "; ".join(errors))
 
 
-def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
+def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
     maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
     first = maintainers[0]
 
@@ -97,4 +100,3 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
             is_stopping=lambda: first.is_stopping,
             stop_timeout=shards[0].statement_timeout * RESPONSE_FACTOR + SLACK,
         )
-    exit_process(0)

@@ -16,17 +16,18 @@ from ...worker.options import WorkerOptions
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
-from ..options import Many, Overridable
-from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
+from ..options import Many
+from ..service_command import ServiceCommand
+from ..shard_command import add_shard_option, chosen_shards
+from ..stop_signals import Exit
 from ..worker_process import run_worker, supervise
 
 
-class Command(ParsingCommand):
+class Command(ServiceCommand):
     help = (
         "Run a worker. On SIGTERM or SIGINT it shuts down gracefully; on a second signal it exits "
         "immediately."
     )
-    single_action = Overridable
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
@@ -94,7 +95,7 @@ class Command(ParsingCommand):
         )
         add_alive_file_option(parser)
 
-    def handle(self, *args: Any, **options: Any) -> None:
+    def serve(self, options: dict[str, Any]) -> Exit | None:
         if options["reload"]:
             _check_reload(options)
         if options["until_empty"] and (options["processes"] is not None or options["reload"]):
@@ -119,12 +120,17 @@ class Command(ParsingCommand):
             steals=options["steal"],
         )
         if is_trial():
-            return
+            return None
         if options["processes"] is None:
             start_liveness(options["alive_file"])
-            run_worker(worker_options, maintains=options["maintain"], reloads=options["reload"])
+            return run_worker(
+                worker_options,
+                maintains=options["maintain"],
+                reloads=options["reload"],
+                owns_process=self.owns_process,
+            )
         start_liveness()
-        supervise(options["processes"], worker_options, maintains=options["maintain"])
+        return supervise(options["processes"], worker_options, maintains=options["maintain"])
 
 
 def _check_reload(options: dict[str, Any]) -> None:

@@ -29,6 +29,7 @@ from ...definitions.attempts.context import JobContext
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ..monkey_patches import has_green_threads
+from ..parent_databases import send_databases
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
 from ..startup import child_environment
@@ -335,11 +336,13 @@ def start_interpreter(
     )
     # Pass on -W, -X, -O, -I and similar options, as multiprocessing does.
     flags: list[str] = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
-    return subprocess.Popen(
+    child = subprocess.Popen(
         [sys.executable, *flags, "-c", code],
-        stdin=subprocess.DEVNULL,
+        stdin=subprocess.PIPE,
         pass_fds=pass_fds,
         env=child_environment(),
         # Its own process group, so that its children are killed with it.
         process_group=0,
     )
+    send_databases(child)
+    return child

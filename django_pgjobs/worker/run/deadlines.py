@@ -23,11 +23,11 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import cache
 from typing import Final, Protocol, Self
 
 from ...definitions.attempts.timeouts import monotonic, uninterruptible
 from ...exceptions import JobTimeout
+from ..process_changes import once, patch
 from ..watchdog import StallDetector, VitalThread, run_aside
 from .interrupts import Interrupt
 
@@ -193,7 +193,7 @@ class DeadlineWatch:
         return bool(self._heap) and self._heap[0][0] <= monotonic()
 
 
-@cache
+@once
 def _catch_lost_timeouts() -> None:
     """Install a ``sys.unraisablehook`` that raises lost timeouts again and passes on the rest."""
     previous = sys.unraisablehook
@@ -205,4 +205,4 @@ def _catch_lost_timeouts() -> None:
         else:
             previous(lost)
 
-    sys.unraisablehook = hook
+    patch(sys, "unraisablehook", hook)

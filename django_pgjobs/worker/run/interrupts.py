@@ -18,7 +18,6 @@ from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
 from opcode import opname
 from subprocess import Popen
 from time import sleep
@@ -31,6 +30,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 
 from ...definitions.attempts.timeouts import MAY_INTERRUPT, interruptible, uninterruptible
+from ..process_changes import once, set_log_record_factory
 from ..watchdog import frame_of_thread
 
 #: Seconds between looks at a thread's stack.
@@ -114,7 +114,7 @@ def _is_safe(frame: FrameType) -> bool:
     return is_allowed and not is_entering and frame.f_globals is not vars(logging)
 
 
-@cache
+@once
 def _hook_log_records() -> None:
     previous = logging.getLogRecordFactory()
 
@@ -123,7 +123,7 @@ def _hook_log_records() -> None:
             due.raise_here()
         return previous(*args, **kwargs)
 
-    logging.setLogRecordFactory(create)
+    set_log_record_factory(create)
 
 
 def release_logging_locks() -> None:

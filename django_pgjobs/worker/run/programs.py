@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
-from functools import cache, wraps
+from functools import wraps
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import Popen
@@ -25,6 +25,7 @@ from weakref import finalize
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
 from ...exceptions import JobTimeout, LeaseLost
+from ..process_changes import once, patch
 from ..watchdog import frame_of_thread
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .reporting import log_aside
@@ -188,13 +189,13 @@ def _is_helper(pid: int) -> bool:
     return is_child and any(text in _read(pid, "cmdline") for text in _HELPERS)
 
 
-@cache
+@once
 def track_programs() -> None:
     """Note the attempt of each program that starts from now on. Python has no hook for that."""
     if os.name == "posix":
         for kind, name in ((Popen, "__init__"), (BaseProcess, "start")):
-            setattr(kind, name, _tracked(getattr(kind, name)))
-        setattr(Popen, "kill", _with_descendants(Popen.kill))  # noqa: B010
+            patch(kind, name, _tracked(getattr(kind, name)))
+        patch(Popen, "kill", _with_descendants(Popen.kill))
 
 
 def _tracked(start: Callable[..., None]) -> Callable[..., None]:
