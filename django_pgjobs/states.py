@@ -41,6 +41,9 @@ class Outcome(models.TextChoices):
     CANCELLED = "cancelled", _("cancelled")
 
 
+#: The outcomes that count as a failed attempt.
+FAILURES = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
+
 #: Waiting until ``scheduled_at``; the stager makes these pending.
 WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE})
 

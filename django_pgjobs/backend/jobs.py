@@ -22,8 +22,9 @@ from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.errors import class_path, traceback_of
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
-from ..outcomes import raise_if_outcome
-from ..states import FINAL
+from ..exceptions import ProcessDied
+from ..outcomes import Cancel, raise_if_outcome
+from ..states import FINAL, Outcome
 from ..store.maintenance.upkeep import ReapedAttempt
 from .backport import send_signal
 from .results import as_json, find_result, running_result
@@ -102,14 +103,19 @@ def send_started(*, context: JobContext, **named: Any) -> None:
 def send_finished(
     *,
     context: JobContext,
+    outcome: Outcome,
     error: BaseException | None,
     duration: float,
     will_retry: bool,
     **named: Any,
 ) -> None:
     """Send ``task_finished``, unless the job will be retried."""
-    if will_retry:
+    is_crash = isinstance(error, ProcessDied) and not context.is_cancelled
+    # Any other lost attempt is left to send_lost().
+    if will_retry or (outcome is Outcome.LOST and not is_crash):
         return
+    if outcome is Outcome.CANCELLED and error is None:
+        error = Cancel("The task was cancelled while running.")
     result = _result_of(context)
     if result.last_attempted_at is not None:
         # Use the database server's clock, like the other timestamps.

@@ -25,14 +25,15 @@ from ..definitions.registry import registry
 from ..producer.enqueueing import insert_one
 from ..producer.routing import on_common_shard
 from ..shards import on_shard
+from ..states import JobStatus
 from ..store.claim import ClaimedJob
 from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import Ending, Success, adopt_job, end_attempts, record_job
+from ..store.finish import EndedJob, Ending, Success, adopt_job, end_attempts, record_job
 from ..worker.attempts import Attempt, context_of
-from ..worker.capacity import RunTime
 from ..worker.run.deadlines import DeadlineWatch
 from ..worker.run.execution import Execution
+from ..worker.run.handler_call import sync_chain
 from ..worker.run.log_capture import LogCapture
 from .lane import TASK, belongs_to_lane
 
@@ -76,28 +77,34 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
     attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
     # As in our workers, the handler is not bound to its job's shard.
     with on_shard(None):
-        outcome = _execution(worker_id).run(attempt)
-    match outcome:
+        _execution().run(attempt)
+    stored = []
+    match attempt.outcome:
         case Success() as success:
             record_job(connection, job, success, worker_id=worker_id, began_at=reserved.now)
+            stored = [EndedJob(success.id, JobStatus.COMPLETED, None)]
         case Ending() as ending:
-            _adopt(job, ending, worker_id, reserved.now)
+            stored = _adopt(job, ending, worker_id, reserved.now)
+    report, attempt.report = attempt.report, None
+    if stored and report:
+        report(stored[0])
 
 
-def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> None:
+def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> list[EndedJob]:
     """Insert a job with its first attempt, unless a duplicate delivery has already done so."""
     settings = get_settings()
     connection = get_connection()
     with transaction.atomic(using=connection.alias):
-        if enqueue_jobs(connection, [job], [ending.id]):
-            token = adopt_job(connection, ending.id, worker_id=worker_id, began_at=began_at)
-            end_attempts(
-                connection,
-                [replace(ending, fence_token=token)],
-                worker_id=worker_id,
-                backoff_base=settings.backoff_base,
-                backoff_cap=settings.backoff_cap,
-            )
+        if not enqueue_jobs(connection, [job], [ending.id]):
+            return []
+        token = adopt_job(connection, ending.id, worker_id=worker_id, began_at=began_at)
+        return end_attempts(
+            connection,
+            [replace(ending, fence_token=token)],
+            worker_id=worker_id,
+            backoff_base=settings.backoff_base,
+            backoff_cap=settings.backoff_cap,
+        )
 
 
 def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
@@ -123,16 +130,14 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
 
 # Created with the first job, after Celery has forked: the timeout thread wouldn't survive a fork.
 @cache
-def _execution(worker_id: WorkerId) -> Execution:
+def _execution() -> Execution:
     # Leave out the middleware that sends jobs to the broker.
     settings = replace(get_settings(), celery_queues=())
     LogCapture.start(settings, registry)
-    return Execution.from_settings(
-        settings,
+    # If a handler is overdue, only Celery can replace the process, at its task_time_limit.
+    return Execution(
         registry=registry,
-        run_time=RunTime(),
+        chain=sync_chain(settings.whole_middleware, registry),
         watch=DeadlineWatch(),
-        # Only Celery can replace its own process, which it does at its task_time_limit.
-        on_overdue=lambda attempt: None,
-        worker_id=worker_id,
+        grace=settings.timeout_grace,
     )

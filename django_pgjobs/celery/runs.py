@@ -20,13 +20,13 @@ from django.db import Error, connections
 
 from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.continuations import Continuation
 from ..definitions.attempts.persistence import retry_write
 from ..outcomes import Cancel, Expired, Snooze
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import MAX_ATTEMPTS, Outgoing
 from .connections import kept_connection
+from .endings import Continuation
 from .messages import stamps_of
 
 logger: Final = logging.getLogger("django_pgjobs.worker")

@@ -77,7 +77,8 @@ class Assignment(NamedTuple):
             run.is_requeued = isinstance(cause, Reject) and cause.requeue and run.task.acks_late
             run.finish()
         except Exception as error:
-            ending = classify(_definition_of(run.task), attempt, error)
+            attempt.definition = _definition_of(run.task)
+            ending = classify(attempt, error)
             if result and error is run.error:
                 ending = replace(ending, traceback=storable(result[1].traceback, MAX_TRACEBACK))
             return Report(result, ending)

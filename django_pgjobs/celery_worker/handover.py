@@ -54,9 +54,9 @@ class Handover:
         if is_reported:
             mark_final_error(self.attempt.context, error)
         if isinstance(error, ProcessDied):
-            self.end(process_died(self.definition, self.attempt, error, "", is_first=False))
+            self.end(process_died(self.attempt, error, "", is_first=False))
         else:
-            self.end(classify(self.definition, self.attempt, error))
+            self.end(classify(self.attempt, error))
 
     def watch(self, options: dict[str, Any]) -> dict[str, Any]:
         """Return the options of the pool's ``apply_async``, with callbacks that end the job."""

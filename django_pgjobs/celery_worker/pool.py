@@ -29,11 +29,12 @@ from ..exceptions import UndecodablePayload
 from ..sentry import protect_process
 from ..store.celery_tasks import TaskState
 from ..store.finish import AttemptOutcome, Success
-from ..worker.attempts import Attempt
+from ..worker.attempts import Attempt, Phase
 from ..worker.capacity import MAX_IN_FLIGHT, MAX_PREFETCH_WAIT, Load
 from ..worker.pools.factory import PoolDependencies
 from ..worker.run.endings import classify, released
-from ..worker.run.phases import Phases
+from ..worker.run.ends import end
+from ..worker.run.execution import decode
 from ..worker.run.snapshots import Snapshot
 from .execution import Assignment
 from .handover import Handover
@@ -58,12 +59,11 @@ class CeleryPool:
         consumer: Any,
         load: Load,
         needs: PoolDependencies,
-        phases: Phases,
         free_slot: Callable[[Attempt], None],
     ) -> None:
         self.receivers: dict[str, Callable[[dict[str, Any]], None]] = {}
         self.wake: Callable[[], None] = noop
-        self._consumer, self._load, self._needs, self._phases = consumer, load, needs, phases
+        self._consumer, self._load, self._needs = consumer, load, needs
         self._free_slot = free_slot
         self._lock = threading.Lock()
         self._waiting = deque[Attempt]()
@@ -115,7 +115,7 @@ class CeleryPool:
     def interrupt(self, attempt: Attempt) -> None:
         """Kill a task that is cancelled, or that another worker may be running by now."""
         handover = self._delivered.get(_tag_of(attempt))
-        if handover and not (attempt.is_lost and handover.definition.runs_at_most_once):
+        if handover and not (attempt.is_lost and attempt.acknowledges_early):
             handover.kill(self._consumer.pool, self._needs.settings.timeout_grace.total_seconds())
 
     def force_stop(self, attempt: Attempt) -> None:
@@ -136,7 +136,7 @@ class CeleryPool:
 
     def release(self, is_dropped: Callable[[Handover], bool]) -> None:
         """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
-        self._needs.finisher.submit_all([(one, released(one)) for one in self.begin_drain()])
+        end(self.begin_drain())
         for handover in filter(is_dropped, list(self._delivered.values())):
             handover.end(released(handover.attempt))
 
@@ -152,15 +152,15 @@ class CeleryPool:
         if receive is None or delay or attempt.is_lost:
             self._end(attempt, released(attempt, delay=timedelta(seconds=delay)))
             return True
-        definition = self._needs.registry.get(attempt.job.job_name)
+        definition = attempt.definition = self._needs.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]
         if MARK in attempt.job.payload:
             protect_process()
         try:
-            self._phases.decode(definition, attempt)
+            decode(definition, attempt)
             envelope, body = self._open(task, attempt)
         except Exception as error:
-            self._end(attempt, classify(definition, attempt, error))
+            self._end(attempt, classify(attempt, error))
             return True
         envelope["properties"]["delivery_tag"] = tag = _tag_of(attempt)
         handover = Handover(attempt, definition, task, envelope, partial(self._end, attempt))
@@ -235,7 +235,7 @@ class CeleryPool:
         if handover and handover.started_at:
             attempt.seconds = monotonic() - handover.started_at
             self._load.run_time.note(attempt.seconds)
-        self._needs.finisher.submit(attempt, outcome)
+        end([attempt], lambda _: outcome)
         self.wake()
 
     def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
@@ -255,7 +255,8 @@ class CeleryPool:
         if not (tag := internals.delivery_tag_in(args)).startswith(_TAG):
             return self._apply(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
-        if handover is None or not handover.attempt.begin():
+        # Without start(), because Celery has its own log lines and signals.
+        if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)
         job = replace(handover.attempt.job, payload="")

@@ -81,9 +81,7 @@ class CeleryWorker(Worker):
             self._capacity.loads,
             DeadlineWatch(),
         )
-        self.pool = CeleryPool(
-            self._consumer, loads[PROCESSES], needs, self._phases, self._free_slot
-        )
+        self.pool = CeleryPool(self._consumer, loads[PROCESSES], needs, self._free_slot)
         threads = thread_pool(loads[THREADS], needs, watch, lambda attempt: None)
         return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
 

@@ -23,6 +23,7 @@ from .arguments.signatures import (
     flatten,
     keywords_of,
 )
+from .attempts.lifecycle import Lifecycle
 from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
 from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of
 from .gates.limits import Limit, limits_of
@@ -115,9 +116,9 @@ class JobDefinition:
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
 
     #: Whether it stands for a task of another framework. Its arguments may then be as large as
-    #: MAX_STORED_PAYLOAD_BYTES even without a storage, and ``on_failure`` doesn't run after an
-    #: error that the handler has marked as final, because the framework has dealt with that one.
+    #: MAX_STORED_PAYLOAD_BYTES even without a storage.
     is_foreign: ClassVar[bool] = False
+    lifecycle: ClassVar[Lifecycle] = Lifecycle()
 
     def __post_init__(self) -> None:
         make_plain(self)
@@ -160,11 +161,6 @@ class JobDefinition:
     def effective_timeout(self) -> timedelta | None:
         """The job's own timeout, or ``PGJOBS["DEFAULT_TIMEOUT"]`` unless it has opted out."""
         return get_settings().default_timeout if self._takes_default_timeout else self.timeout
-
-    @property
-    def runs_at_most_once(self) -> bool:
-        """Whether a job that has started must not run again, whatever its row allows."""
-        return self.is_foreign and self.max_attempts == 1
 
     @property
     def takes_context(self) -> bool:

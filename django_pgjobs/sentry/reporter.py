@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from contextvars import ContextVar
+from contextvars import Context, ContextVar, copy_context
 from dataclasses import dataclass
 from importlib import import_module
 from typing import Any, Final
@@ -96,25 +96,26 @@ class Reporter:
                 elif running.has_failed:
                     span.status = "error"
 
-    def note_end(
-        self, context: JobContext, error: BaseException | None, *, has_failed: bool, is_last: bool
-    ) -> None:
-        """Record the outcome of an attempt, and send its error if the job is dead."""
-        running = _running.get()
-        if running and has_failed:
+    def copy_scope(self, *, has_failed: bool) -> Context:
+        """Note how the handler has ended. Return variables whose scope outlasts the attempt's."""
+        if has_failed and (running := _running.get()):
             running.has_failed = True
-        if not is_last:
-            return
+        with _sdk.isolation_scope():
+            return copy_context()
+
+    def note_end(self, context: JobContext, error: BaseException | None, *, is_dead: bool) -> None:
+        """Check in for a job that is over, and send its error if it is dead."""
+        running = _running.get()
         # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
         with _sdk.isolation_scope() as scope:
             _describe(scope, context, is_new=running is None)
-            if has_failed and error is not None and IS_EXPECTED not in vars(error):
+            if is_dead and error is not None and IS_EXPECTED not in vars(error):
                 scope.add_event_processor(_mark_unhandled)
                 if running is None:
                     # These errors have no traceback, which would tell the jobs apart.
                     scope.fingerprint = ["{{ default }}", context.name]
                 _sdk.capture_exception(error)
-            check_in(context, "error" if has_failed else "ok")
+            check_in(context, "error" if is_dead else "ok")
 
     def note_loss(self, job_id: int, name: str, queue: str, cause: str) -> None:
         """Send an event for a job that is dead although its handler raised nothing."""

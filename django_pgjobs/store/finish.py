@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import starmap
-from typing import Any
+from typing import Any, ClassVar
 
 from ..states import JobStatus, Outcome
 from .connections.arrays import bigints
@@ -33,6 +33,7 @@ class Success:
     fence_token: FenceToken
     result: str | None
     log: str | None = None
+    outcome: ClassVar[Outcome] = Outcome.COMPLETED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,8 +53,8 @@ class Ending:
         runs_hook: False if the job's ``on_failure`` hook must not run.
         is_suspension: A workflow has paused, which is stored as a snooze. Unlike a snoozed job, it
             continues the same work, so its rate limits don't charge it again.
-        finished_steps: How many steps succeeded in this attempt.
-        retries_step: A step has failed, and the snooze is its backoff. That is no suspension.
+        successful_calls: How many parts of the attempt count as successes for its breaker.
+        retries_call: Such a part has failed, and the snooze is its backoff. That is no suspension.
     """
 
     id: JobId
@@ -76,8 +77,8 @@ class Ending:
     max_attempts: int | None = None
     runs_hook: bool = True
     is_suspension: bool = False
-    finished_steps: int = 0
-    retries_step: bool = False
+    successful_calls: int = 0
+    retries_call: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ class Recorded:
     id: JobId
     fence_token: FenceToken
     batch_id: int | None = None
+    outcome: ClassVar[Outcome] = Outcome.COMPLETED
 
 
 #: The outcome of an attempt on its way to the finisher.
@@ -96,7 +98,7 @@ AttemptOutcome = Success | Ending | Recorded
 # Not frozen, like Success.
 @dataclass(slots=True)
 class EndedJob:
-    """A job whose attempt was recorded, with its new status.
+    """A job whose attempt was recorded, with its new status and the attempt's stored outcome.
 
     ``batch_id`` is set if the job is finished and may have dependents: its batch's ID, or its own.
     """
@@ -104,14 +106,7 @@ class EndedJob:
     id: JobId
     status: JobStatus
     batch_id: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class ResolvedAttempt:
-    """Whether an attempt's own outcome is recorded. If not, its lease was lost."""
-
-    id: JobId
-    is_recorded: bool
+    outcome: Outcome = Outcome.COMPLETED
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,10 +237,10 @@ def resolve_attempts(
     attempts: Sequence[tuple[JobId, FenceToken]],
     *,
     worker_id: WorkerId,
-) -> list[ResolvedAttempt]:
-    """Distinguish lost responses from lost leases. See sql/finish/resolve_attempts.sql."""
+) -> list[EndedJob]:
+    """Return the jobs whose outcome is recorded after all. See sql/finish/resolve_attempts.sql."""
     params = _fence_params(attempts, worker_id)
-    return fetch_rows(connection, "finish/resolve_attempts", params, ResolvedAttempt)
+    return fetch_rows(connection, "finish/resolve_attempts", params, EndedJob)
 
 
 def find_force_stopped(

@@ -196,7 +196,7 @@ def _run_of_ended(
             fence_token=attempt.job.fence_token,
         )
         return _run_of(attempt, Outcome.LOST, error)
-    return _run_of(attempt, _outcome_of(outcome), _failure(attempt, outcome, errors))
+    return _run_of(attempt, outcome.outcome, _failure(attempt, outcome, errors))
 
 
 def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
@@ -209,15 +209,11 @@ def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
     return [_run_of(one, Outcome.LOST, failures.get(one)) for one in attempt.together]
 
 
-def _outcome_of(outcome: AttemptOutcome) -> Outcome:
-    return outcome.outcome if isinstance(outcome, Ending) else Outcome.COMPLETED
-
-
 def _failure(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> BaseException | None:
     """Return the exception that failed an attempt, or None if it didn't fail."""
-    match _outcome_of(outcome):
+    match outcome.outcome:
         case Outcome.FAILED | Outcome.TIMEOUT:
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(errors.get(attempt.job.id), StorageUnavailable):

@@ -152,17 +152,18 @@ class InlineWorker(Worker):
         As in a worker, the handler gets fresh context variables, without the test's language and
         time zone.
         """
-        execute = self._execute_async if attempt.pool == ASYNC else self._execute
+        ended: list[Ended] = []
+        for one in attempt.together:
+            one.record = lambda *pair: ended.append(pair)
         with worker_connections():
-            ended: Sequence[Ended] = Context().run(execute, attempt)
+            Context().run(self._execute, attempt)
             clean_connections()
         return ended
 
     def finish(self, ended: Sequence[Ended]) -> None:
         """Record outcomes."""
-        self._finisher.submit_all(
-            [(attempt, self._with_longest_backoff(attempt, outcome)) for attempt, outcome in ended]
-        )
+        for attempt, outcome in ended:
+            self._feed.finisher.submit(attempt, self._with_longest_backoff(attempt, outcome))
         self._feed.finisher.take_step()
         # Flush the counts now, so that breakers and retry budgets react deterministically.
         self._feed.tally.exchange(self._session.connection)
@@ -235,15 +236,11 @@ class InlineWorker(Worker):
         needs = self._pool_dependencies(self._registry)
         return new_async_execution(self._capacity.loads[ASYNC], needs)
 
-    def _execute(self, attempt: Attempt) -> Sequence[Ended]:
-        if attempt.chunk:
-            return self._execution.run_chunk(attempt)
-        return [(attempt, self._execution.run(attempt))]
-
-    def _execute_async(self, attempt: Attempt) -> Sequence[Ended]:
-        if attempt.chunk:
-            return async_to_sync(self._async_execution.run_chunk)(attempt)
-        return [(attempt, async_to_sync(self._async_execution.run)(attempt))]
+    def _execute(self, attempt: Attempt) -> None:
+        if attempt.pool == ASYNC:
+            async_to_sync(self._async_execution.run)(attempt)
+        else:
+            self._execution.run(attempt)
 
     def _stop_as_empty(self, feed: Feed) -> None:
         self._is_empty = True

@@ -5,60 +5,127 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, field
+from enum import IntEnum, auto
+from time import perf_counter
+from typing import Any, Final
+
+from django.dispatch import Signal
 
 from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.context import JobContext, StopReason
+from ..definitions.attempts.lifecycle import Lifecycle
+from ..definitions.definition import JobDefinition
+from ..states import Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
+from ..store.finish import AttemptOutcome, EndedJob
 from .capacity import Load
 
 #: A job that was in flight in this many lost processes is a suspect. See reap_leases.sql.
 SUSPECT_AFTER: Final = 2
 
 
+class Phase(IntEnum):
+    """How far an attempt has got. It only moves forward. See run/execution.py."""
+
+    WAITING = auto()
+    PREPARING = auto()
+    RUNNING = auto()
+    DECIDED = auto()
+    SUBMITTED = auto()
+
+
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One execution of a claimed job.
+    """One execution of a claimed job. Why it should stop, if at all, is kept in its context.
 
     Attributes:
         pool: The name of the pool that runs it.
+        record: Passes its outcome on to be recorded.
         chunk: The attempts that share one handler call, including this one, or empty if it runs
             alone. The first one represents all of them in the pool.
-        is_lost: The lease is lost, so the database will reject the outcome.
-        is_force_stopped: It was ended without waiting for its handler. See pools/force_stops.py.
-        is_being_stopped: A thread has begun to carry out that force stop.
-        has_begun: The handler may have been called.
-        has_ended: An outcome has been submitted. Only the first one counts.
-        has_result: That outcome is more than a requeue.
-        seconds: The handler's run time, or None until it returns.
-        is_out_of_memory: The handler raised MemoryError.
+        started_at: From ``perf_counter``. Without it, no signal is sent and nothing is reported.
+        seconds: The handler's run time, once the outcome is decided.
+        report: Reports the attempt, given what was recorded.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
+        lock: Guards the phase, the outcome and the unsent signals.
     """
 
     job: ClaimedJob
     context: JobContext
     pool: str
+    record: Callable[[Attempt, AttemptOutcome], object] | None = None
+    definition: JobDefinition | None = None
     chunk: Sequence[Attempt] = ()
-    is_lost: bool = False
-    is_force_stopped: bool = False
-    is_being_stopped: bool = False
-    has_begun: bool = False
-    has_ended: bool = False
-    has_result: bool = False
+    phase: Phase = Phase.WAITING
+    started_at: float | None = None
     seconds: float | None = None
-    is_out_of_memory: bool = False
+    outcome: AttemptOutcome | None = None
+    unsent_signals: Sequence[tuple[Signal, dict[str, Any]]] = ()
+    report: Callable[[EndedJob], None] | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
+    lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def begin(self) -> bool:
-        """Note that the handler is about to be called. Return False if it is too late to call it.
+    def start(self, definition: JobDefinition | None, phase: Phase = Phase.PREPARING) -> bool:
+        """Enter a phase and start the clock. Return False if the outcome is already decided."""
+        self.definition, self.started_at = definition, perf_counter()
+        return self.advance(phase)
 
-        The finisher sets ``has_ended`` and then reads ``has_begun``. This does the reverse, so a
-        handler never runs after its job was requeued as not started.
-        """
-        self.has_begun = True
-        return not self.has_ended
+    def advance(self, phase: Phase) -> bool:
+        """Enter a phase. Return False if the attempt is already in that one or a later one."""
+        with self.lock:
+            if is_next := self.phase < phase:
+                self.phase = phase
+        return is_next
+
+    def take_signals(self) -> Sequence[tuple[Signal, dict[str, Any]]]:
+        """Return the unsent signals with their arguments. The caller must send them."""
+        with self.lock:
+            taken, self.unsent_signals = self.unsent_signals, ()
+        return taken
+
+    def submit(self) -> bool:
+        """Pass the decided outcome on. Return False if another thread already has."""
+        if (is_first := self.advance(Phase.SUBMITTED)) and self.record and self.outcome:
+            self.record(self, self.outcome)
+        return is_first
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether the handler may have been called."""
+        return self.phase >= Phase.RUNNING
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the outcome has been submitted."""
+        return self.phase is Phase.SUBMITTED
+
+    @property
+    def is_requeued(self) -> bool:
+        """Whether its outcome is only a request to run the job again."""
+        return self.outcome is not None and self.outcome.outcome is Outcome.RELEASED
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease is lost, or may be, so that another worker can run the job."""
+        return self.context._stop_reason > StopReason.CANCELLED
+
+    @property
+    def runs_once(self) -> bool:
+        """Whether the job must not run again once it has started."""
+        return self.context.max_attempts == 1
+
+    @property
+    def lifecycle(self) -> Lifecycle:
+        """What the kind of job adds to its attempts."""
+        return (self.definition or JobDefinition).lifecycle
+
+    @property
+    def acknowledges_early(self) -> bool:
+        """See ``Lifecycle.acknowledges_early``."""
+        job = self.definition
+        return job is not None and job.lifecycle.acknowledges_early(job.max_attempts)
 
     @property
     def key(self) -> tuple[JobId, FenceToken]:
@@ -81,14 +148,14 @@ class Attempt:
     @property
     def is_cut_short(self) -> bool:
         """Whether the handler has timed out or was told to stop."""
-        if self.is_force_stopped or self.running._is_cut_short:
+        if self.running._is_cut_short:
             return True
         return self.context.is_cancelled and all(one.context.is_cancelled for one in self.chunk)
 
     @property
-    def is_in_step(self) -> bool:
-        """Whether a step has begun and is not recorded yet. A cancellation waits for that."""
-        return self.context._journal is not None and self.context._journal.is_in_step
+    def is_shielded(self) -> bool:
+        """Whether a cancellation must wait for the handler to record some work."""
+        return self.lifecycle.is_shielded(self.context)
 
     @property
     def takes_slot(self) -> bool:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import secrets
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
@@ -21,7 +21,6 @@ from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
 from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
-from ..store.finish import AttemptOutcome
 from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import Capacity, Turns
 from .claim.admission import Admission
@@ -41,6 +40,7 @@ from .finish.measurements import Measurements
 from .finish.tally import Tally
 from .options import WorkerOptions
 from .pools.pool import Routing
+from .run.ends import end
 from .run.snapshots import Snapshot
 from .unblocker import Unblocker
 
@@ -59,7 +59,6 @@ class FeedDependencies:
         submit: Hands attempts to the pools.
         interrupt: Stops the handler of a lost or cancelled attempt.
         inspect: Returns the stack and log of an attempt's handler.
-        release: Requeues attempts without counting them.
         release_stalled: Requeues the attempts that have waited too long in a pool.
         on_drain: Receives whether an operator has drained the worker.
         on_empty: Called when a database has no job left that could run now.
@@ -77,7 +76,6 @@ class FeedDependencies:
     submit: Callable[[list[Attempt]], None]
     interrupt: Callable[[Attempt], None]
     inspect: Callable[[Attempt], Snapshot]
-    release: Callable[[list[Attempt]], None]
     release_stalled: Callable[[], None]
     on_drain: Callable[[Feed, bool], None]
     on_empty: Callable[[Feed], None]
@@ -100,7 +98,7 @@ class Feed:
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
-        self.finisher = self._new_finisher(registry)
+        self.finisher = self._new_finisher()
         self.heartbeat = self._new_heartbeat()
         self.admission = self._new_admission(registry)
         self.claimer = self._new_claimer()
@@ -142,11 +140,7 @@ class Feed:
             )
         return QueueOrder(queues, is_strict=self._worker.options.is_strict)
 
-    def _new_finisher(self, registry: Registry) -> Finisher:
-        def sees_context(job_name: str) -> bool:
-            job = registry.find(job_name)
-            return job is None or (bool(job.takes_context or job.chunk) and not job.is_foreign)
-
+    def _new_finisher(self) -> Finisher:
         return Finisher(
             session=self._new_session("finish"),
             worker_id=self._worker.id,
@@ -157,7 +151,6 @@ class Feed:
             tally=self.tally,
             measurements=self._measurements,
             unblocker=self.unblocker,
-            sees_context=sees_context,
         )
 
     def _new_heartbeat(self) -> Heartbeat:
@@ -204,7 +197,7 @@ class Feed:
             worker_id=self._worker.id,
             unblocker=self.unblocker,
             room=self._worker.capacity.room,
-            release=lambda jobs: self._worker.release(self._attempts_of(jobs)),
+            release=lambda jobs: end(self._attempts_of(jobs)),
             hooks=lambda: registry.hooks(
                 queue=settings.default_queue, max_attempts=settings.default_max_attempts
             ),
@@ -298,22 +291,7 @@ class Feed:
                     is_chunked=self._chunks.size_of(job.job_name) is not None,
                 ),
                 self._worker.routing.pool_of(job.job_name, losses=job.losses),
+                self.finisher.submit,
             )
             for job in jobs
         ]
-
-
-class Finishers:
-    """Routes each outcome to the finisher of its job's shard. ``feeds`` is keyed by alias."""
-
-    def __init__(self, feeds: Mapping[str, Feed]) -> None:
-        self._feeds = feeds
-
-    def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Queue an outcome to be recorded."""
-        self._feeds[attempt.context.database].finisher.submit(attempt, outcome)
-
-    def submit_all(self, ended: Iterable[tuple[Attempt, AttemptOutcome]]) -> None:
-        """Queue several outcomes to be recorded."""
-        for attempt, outcome in ended:
-            self.submit(attempt, outcome)

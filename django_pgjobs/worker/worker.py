@@ -31,14 +31,14 @@ from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt
-from .capacity import MAX_PREFETCH_WAIT, Capacity, RunTime, Turns
+from .capacity import MAX_PREFETCH_WAIT, Capacity, Turns
 from .extensions import find_extension
-from .feed import Feed, FeedDependencies, Finishers
+from .feed import Feed, FeedDependencies
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .run.endings import released
-from .run.phases import Phases
+from .run.ends import end
 from .run.reporting import log_aside
 from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
 
@@ -105,12 +105,7 @@ class Worker:
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[StopReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
-        feeds = {one.database: self._feed_class(one, registry, shared) for one in options.served}
-        self._feeds = list(feeds.values())
-        self._finisher = Finishers(feeds) if len(feeds) > 1 else self._feeds[0].finisher
-        self._phases = Phases(
-            registry=registry, run_time=RunTime(), max_result_bytes=settings.max_payload_bytes
-        )
+        self._feeds = [self._feed_class(one, registry, shared) for one in options.served]
         self._pools = self._new_pools(registry)
 
     def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
@@ -126,7 +121,6 @@ class Worker:
             submit=self._submit,
             interrupt=self._interrupt,
             inspect=lambda attempt: self._pools.inspect(attempt),  # noqa: PLW0108 - no pools yet
-            release=self._release,
             release_stalled=self._release_stalled,
             on_drain=self._set_draining,
             on_empty=self._stop_as_empty,
@@ -141,9 +135,6 @@ class Worker:
             settings=self._settings,
             registry=registry,
             worker_id=self.worker_id,
-            stopping=self._stopping,
-            finisher=self._finisher,
-            own_outcome=self._phases.own_outcome,
             random=self._random,
             on_stuck=lambda: self._stops.put(StopReason.STUCK),
             on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
@@ -290,7 +281,7 @@ class Worker:
         for feed in self._feeds:
             feed.claimer.join(_until(deadline))
         # Requeue the jobs that have not started, so that other workers can run them now.
-        self._release(self._pools.begin_drain())
+        end(self._pools.begin_drain())
         if self._extension:
             self._extension.worker_stopping()
         in_flight = (attempt for feed in self._feeds for attempt in feed.in_flight.all())
@@ -303,13 +294,7 @@ class Worker:
         # Kill the handlers that can be killed before another worker can claim their jobs.
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
         self._pools.stop(left)
-        self._finisher.submit_all(
-            [
-                (one, self._phases.own_outcome(one) or released(one))
-                for one in left
-                if not one.has_ended
-            ]
-        )
+        end(left, is_running=True)
         if reason is StopReason.ISOLATED:
             self._wait_for_database()
         deadline = monotonic() + _LAST_WRITE_TIMEOUT
@@ -326,7 +311,7 @@ class Worker:
         """Put off the exit while it would lose the outcomes of jobs that have run."""
         deadline = monotonic() + LONGEST_OUTAGE
         in_flight = self._feeds[0].in_flight
-        if unrecorded := [attempt for attempt in in_flight.all() if attempt.has_result]:
+        if unrecorded := [attempt for attempt in in_flight.all() if not attempt.is_requeued]:
             message = "waiting for the database, to record outcomes: jobs=%s %s"
             log_aside(logging.WARNING, message, len(unrecorded), _named(unrecorded))
         while _until(deadline) and set(unrecorded).intersection(in_flight.all()):
@@ -344,9 +329,6 @@ class Worker:
     def _interrupt(self, attempt: Attempt) -> None:
         self._pools.interrupt(attempt)
 
-    def _release(self, attempts: list[Attempt]) -> None:
-        self._finisher.submit_all([(attempt, released(attempt)) for attempt in attempts])
-
     def _release_stalled(self) -> None:
         """Requeue prefetched jobs that are stuck behind slow ones, for other workers to run."""
         attempts = self._pools.remove_stalled(MAX_PREFETCH_WAIT)
@@ -357,9 +339,7 @@ class Worker:
             logger.info("requeuing prefetched jobs stuck behind slow ones: jobs=%s", len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
-        self._finisher.submit_all(
-            [(one, released(one, delay=one.is_suspect * _SUSPECT_DELAY)) for one in attempts]
-        )
+        end(attempts, lambda one: released(one, delay=one.is_suspect * _SUSPECT_DELAY))
 
 
 def _named(attempts: list[Attempt]) -> str:

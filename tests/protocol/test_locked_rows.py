@@ -112,7 +112,8 @@ class TestFinisher:
         locked = attempts[2].job.id
         lock("SELECT id FROM jobs_active WHERE id = %s", locked)
 
-        finisher.submit_all([(attempt, outcome_of(attempt, outcome)) for attempt in attempts])
+        for attempt in attempts:
+            finisher.submit(attempt, outcome_of(attempt, outcome))
         finisher.start()
         wait_until(lambda: load.in_flight == 0, "the pool has its places back")
 

@@ -57,8 +57,9 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     meta = {"schedule": "Daily report", "slot": "2027-01-04T05:00:00+00:00"}
     factories.pending_job(job_name="report", payload={}, meta=meta, max_attempts=2)
 
-    processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
+    worker = processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
     processes.wait_until_empty()
+    assert worker.stop() == 0
     wait_until(
         lambda: sum("." in name for name, *_ in transactions(sent)) == 4 * len(POOLS),
         "the SDK has sent the transactions of all pools",

@@ -84,8 +84,7 @@ def check(connection, *jobs, worker=WORKER):
 
 def resolve(connection, job, fence_token=None, *, worker=WORKER):
     attempts = [(job.id, fence_token or job.fence_token)]
-    (resolved,) = finish.resolve_attempts(connection, attempts, worker_id=worker)
-    return resolved.is_recorded
+    return bool(finish.resolve_attempts(connection, attempts, worker_id=worker))
 
 
 def give_back(connection, *, in_flight=(), worker=WORKER):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import pytest
 from django.contrib.auth.models import Group
 from django.db import connections, transaction
@@ -17,13 +15,12 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.finish import Recorded
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.execution import Execution
 from tests import factories
 from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer
+from tests.worker.running import run_attempt
 
 
 @pytest.fixture(params=[True, False], ids=["in a worker", "in a test"])
@@ -37,16 +34,8 @@ def run(connection, request, monkeypatch):
         (job,) = claimer().claim(connection, 1)
         registry = Registry()
         registry.add(JobDefinition(name="tests.atomic", function=function, atomic=True))
-        execution = Execution(
-            registry=registry,
-            run_time=RunTime(),
-            watch=watch,
-            grace=timedelta(seconds=10),
-            on_overdue=lambda attempt: None,
-            max_result_bytes=1000,
-            worker_id="worker-a",
-        )
-        return execution.run(Attempt(job, JobContext(id=job.id, name=job.job_name), THREADS))
+        context = JobContext(id=job.id, name=job.job_name, worker_id="worker-a")
+        return run_attempt(Attempt(job, context, THREADS), registry, watch)
 
     yield run
     assert check_invariants(connection) == []
@@ -105,10 +94,9 @@ def test_a_commit_hook_that_raises_leaves_the_job_completed(run, caplog, error):
     job = CompletedJob.objects.get()
     assert outcome == Recorded(job.id, job.fence_token)
     assert reported == [Outcome.COMPLETED]
-    hook_error, end = caplog.records
+    (hook_error,) = caplog.records
     assert (hook_error.levelname, hook_error.exc_info[1]) == ("ERROR", error)
     assert "on_commit" in hook_error.getMessage()
-    assert end.getMessage().startswith("job completed:")
 
 
 def test_an_effect_is_rolled_back_when_the_lease_was_lost(run, connection):

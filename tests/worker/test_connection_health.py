@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, nullcontext, suppress
-from datetime import timedelta
 from time import monotonic
 
 import pytest
@@ -17,13 +16,12 @@ from django.db.backends.signals import connection_created
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run import connection_cleanup
 from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, close_connections
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.pool_sizes import warn_of_small_pools
 from tests.observability.test_doctor import findings
+from tests.worker.running import run_attempt
 from tests.worker.test_connections_needed import declaring, options
 from tests.worker.test_event_loop import Loop
 from tests.worker.test_execution import attempt_of
@@ -58,16 +56,7 @@ def start_thread(stack):
     def run(function):
         registry = Registry()
         registry.add(JobDefinition(name="tests.job", function=function))
-        execution = Execution(
-            registry=registry,
-            run_time=RunTime(),
-            watch=watch,
-            grace=timedelta(seconds=10),
-            on_overdue=lambda attempt: None,
-            max_result_bytes=1000,
-            worker_id="worker-a",
-        )
-        return executor.submit(execution.run, attempt_of()).result()
+        return executor.submit(run_attempt, attempt_of(), registry, watch).result()
 
     return run
 

@@ -27,7 +27,6 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.loop import LoopPool
 from django_pgjobs.worker.run.execution import AsyncExecution
 from tests.fix_workers import wait_until
@@ -45,15 +44,11 @@ class Loop:
         self.stopping = threading.Event()
         self.overdue = SimpleQueue()
         self.stuck = SimpleQueue()
-        self.batches = []
         self._outcomes = SimpleQueue()
-        execution = AsyncExecution(
-            registry=self.registry, run_time=RunTime(), max_result_bytes=1000
-        )
+        execution = AsyncExecution(registry=self.registry)
         self.pool = LoopPool(
             size,
             execution.run,
-            self._finish,
             threads=threads,
             grace=timedelta(seconds=grace),
             longest_block=timedelta(seconds=patience),
@@ -68,7 +63,7 @@ class Loop:
         if name not in self.registry:
             self.registry.add(JobDefinition(name=name, function=function, **options))
         context = JobContext(id=number, name=name, _stopping=self.stopping)
-        return Attempt(claimed(number, name), context, ASYNC)
+        return Attempt(claimed(number, name), context, ASYNC, self._record)
 
     def submit(self, function, count=1, **options):
         """Run attempts of a handler; return them."""
@@ -86,10 +81,8 @@ class Loop:
         pairs = [self._outcomes.get(timeout=PATIENCE) for _ in range(count)]
         return [outcome for _, outcome in sorted(pairs, key=lambda pair: pair[0].job.id)]
 
-    def _finish(self, outcomes):
-        self.batches.append(len(outcomes))
-        for pair in outcomes:
-            self._outcomes.put(pair)
+    def _record(self, attempt, outcome):
+        self._outcomes.put((attempt, outcome))
 
 
 def claimed(number, name):
@@ -186,14 +179,6 @@ def test_concurrency_is_limited_to_the_number_of_slots(make_loop):
     assert len(loop.run(handler, 100)) == 100
 
     assert most == 7
-
-
-def test_outcomes_of_one_loop_iteration_are_finished_together(make_loop):
-    loop = make_loop(size=50)
-
-    loop.run(crowd_of(50), 50)
-
-    assert max(loop.batches) > 1
 
 
 def test_results_and_errors_are_those_of_threads(loop):

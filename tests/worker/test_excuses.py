@@ -9,14 +9,12 @@ import pytest
 from django.db import OperationalError, connection, connections, transaction
 
 from django_pgjobs import JobContext, Snooze
-from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import Load, RunTime
+from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.execution import Execution
-from tests.factories import WORKER
+from tests.worker.running import run_attempt
 from tests.worker.test_connection_health import query
 from tests.worker.test_finisher import claim, write
 
@@ -25,14 +23,6 @@ from tests.worker.test_finisher import claim, write
 def run(connect, declare):
     """Return a function that runs a handler's job to its end, and lists its failed outcomes."""
     session = connect()
-    execution = Execution.from_settings(
-        get_settings(),
-        registry=registry,
-        run_time=RunTime(),
-        watch=DeadlineWatch(),
-        on_overdue=print,
-        worker_id=WORKER,
-    )
 
     def run(handler, **options):
         declare(name="tests.excused", **{"max_attempts": 2, **options})(handler).enqueue()
@@ -40,7 +30,9 @@ def run(connect, declare):
             for _ in range(20):
                 if ActiveJob.objects.update(status="pending"):
                     attempt = claim(session)
-                    outcome = thread.submit(execution.run, attempt).result()
+                    outcome = thread.submit(
+                        run_attempt, attempt, registry, DeadlineWatch()
+                    ).result()
                     write(AttemptsInFlight({"threads": Load(1)}), [(attempt, outcome)])
         return list(JobAttempt.objects.order_by("claim").values_list("outcome", flat=True))
 

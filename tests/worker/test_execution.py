@@ -22,13 +22,12 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import EndedJob, Ending, Success
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run import connection_cleanup
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.execution import Execution
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
+from tests.worker.running import run_attempt
 
 #: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
@@ -43,17 +42,8 @@ def run():
         registry = Registry()
         if function is not None:
             registry.add(JobDefinition(name="tests.job", function=function, **options))
-        execution = Execution(
-            registry=registry,
-            run_time=RunTime(),
-            watch=watch,
-            grace=timedelta(seconds=10),
-            on_overdue=lambda attempt: None,
-            max_result_bytes=1000,
-            worker_id="worker-a",
-        )
         run.attempt = attempt_of(payload, claims=claims, attempt=attempt, version=version)
-        return execution.run(run.attempt)
+        return run_attempt(run.attempt, registry, watch)
 
     yield run
     watch.stop()
@@ -92,17 +82,6 @@ def test_what_a_handler_returns_is_its_result(run):
 
 def lambda_free_return():
     return {"total": 3}
-
-
-def test_a_return_after_a_force_stop_is_not_logged_as_completed(run, caplog):
-    def handler():
-        run.attempt.is_lost = run.attempt.is_force_stopped = True
-
-    with caplog.at_level("INFO", "django_pgjobs"):
-        run(handler)
-
-    assert "job cancelled:" in caplog.text
-    assert "job completed:" not in caplog.text
 
 
 def test_no_result_is_none(run):
@@ -353,7 +332,11 @@ def test_an_unknown_job_is_requeued_with_a_growing_delay(run):
     ],
     ids=["bytes", "nan", "NUL", "surrogate", "too long", "object"],
 )
-def test_an_unstorable_result_stores_the_reason_and_still_succeeds(run, result, reason, caplog):
+def test_an_unstorable_result_stores_the_reason_and_still_succeeds(
+    run, result, reason, caplog, settings
+):
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 1000}
+
     def handler():
         return result
 
@@ -475,22 +458,19 @@ def test_a_receiver_that_hangs_makes_its_attempt_overdue():
             name="tests.job", function=lambda_free_return, timeout=timedelta(seconds=0.05)
         )
     )
-    execution = Execution(
-        registry=registry,
-        run_time=RunTime(),
-        watch=watch,
-        grace=timedelta(seconds=0.05),
-        on_overdue=lambda attempt: overdue.set(),
-        max_result_bytes=1000,
-        worker_id="worker-a",
-    )
 
     def receiver(**kwargs):
         overdue.wait(10)
 
     signals.job_finished.connect(receiver)
     try:
-        outcome = execution.run(attempt_of())
+        outcome = run_attempt(
+            attempt_of(),
+            registry,
+            watch,
+            grace=timedelta(seconds=0.05),
+            on_overdue=lambda attempt: overdue.set(),
+        )
     finally:
         signals.job_finished.disconnect(receiver)
         watch.stop()
@@ -667,6 +647,7 @@ def test_a_retry_that_the_handler_asks_for_is_no_error(tables, run, caplog):
     try:
         with caplog.at_level(logging.INFO, logger="django_pgjobs"):
             ending = run(raises(Retry("Not yet.")))
+            run.attempt.report(EndedJob(7, "failed", None, "failed"))
     finally:
         signals.job_failed.disconnect(receiver)
 
@@ -681,6 +662,7 @@ def test_payloads_are_not_logged(run, caplog):
 
     with caplog.at_level(logging.DEBUG, logger="django_pgjobs"):
         ending = run(handler, '{"card":"4111111111111111"}')
+        run.attempt.report(EndedJob(7, "failed", None, "failed"))
 
     assert isinstance(ending, Ending)
     assert "job failed: id=7 name=tests.job" in caplog.text

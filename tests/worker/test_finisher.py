@@ -53,7 +53,8 @@ def write(in_flight, ended):
         measurements=Measurements(),
         unblocker=Unblocker(lambda queue: 0, listen=False),
     )
-    finisher.submit_all(ended)
+    for attempt, outcome in ended:
+        finisher.submit(attempt, outcome)
     finisher.start()
     finisher.stop(timeout=60)
 

@@ -34,7 +34,8 @@ def test_a_stop_that_arrives_during_another_does_nothing(attempt):
         if len(endings) == 1:
             stops.stop(attempt)
 
-    stops = ForceStops({"threads": ThreadPool(1, print)}, finish, stopped.append)
+    attempt.record = finish
+    stops = ForceStops({"threads": ThreadPool(1, print)}, stopped.append)
 
     stops.stop(attempt)
 

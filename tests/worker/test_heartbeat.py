@@ -172,7 +172,7 @@ def test_a_success_that_the_handler_has_recorded_is_no_loss(heartbeat, attempt, 
 
 def test_a_finished_attempt_is_not_checked(heartbeat, attempt, connection, unwanted):
     heartbeat.check()
-    attempt.has_ended = True
+    attempt.submit()
     connection.execute("DELETE FROM jobs_active")
 
     heartbeat.check()

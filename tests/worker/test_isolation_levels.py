@@ -21,7 +21,6 @@ from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.finish import (
     Ending,
     Recorded,
-    Success,
     complete_jobs,
     end_attempts,
     renew_leases,
@@ -61,6 +60,7 @@ class Running:
         self.connection = connection
         (job,) = claimer().claim(connection, 1)
         self.context = JobContext(
+            **WORKER,
             id=job.id,
             name=job.job_name,
             attempt=job.attempt,
@@ -104,10 +104,7 @@ class Running:
         return level
 
     def job(self, *events):
-        def call():
-            return Success(*self.key, f'"{self.work(*events)}"')
-
-        return run_atomically(self.attempt, call, **WORKER)
+        return run_atomically(self.attempt, lambda: self.work(*events))
 
     def step(self, *events):
         return self.context.step("pay", lambda: self.work(*events), atomic=True)

@@ -6,7 +6,6 @@ import decimal
 import json
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
-from datetime import timedelta
 
 from django.urls import get_urlconf, set_urlconf
 from django.utils import timezone, translation
@@ -15,11 +14,9 @@ from django_pgjobs import JobContext
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.store.execute import WorkerId
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.execution import Execution
+from tests.worker.running import run_attempt
 from tests.worker.test_event_loop import claimed
 
 
@@ -40,15 +37,6 @@ def read_and_change():
 def test_each_job_starts_from_the_context_that_the_project_set_up():
     registry = Registry()
     registry.add(JobDefinition(name="tests.job", function=read_and_change))
-    execution = Execution(
-        registry=registry,
-        run_time=RunTime(),
-        watch=DeadlineWatch(),
-        grace=timedelta(0),
-        on_overdue=lambda attempt: None,
-        max_result_bytes=1000,
-        worker_id=WorkerId("worker"),
-    )
     # As in a child process, which loads the project in the thread that runs the handlers.
     thread = Context()
     thread.run(decimal.getcontext).prec = 50
@@ -56,7 +44,7 @@ def test_each_job_starts_from_the_context_that_the_project_set_up():
     def run(number):
         context = JobContext(id=number, name="tests.job")
         attempt = Attempt(claimed(number, "tests.job"), context, PROCESSES)
-        return json.loads(thread.run(execution.run, attempt).result)
+        return json.loads(thread.run(run_attempt, attempt, registry, DeadlineWatch()).result)
 
     # Not in the test's own thread, whose database connections a job would clean up.
     with ThreadPoolExecutor(1) as executor:

@@ -45,10 +45,10 @@ ENDING = Ending(
     [
         JOB,
         Ready(),
-        Done(Success(7, 99, None), 1, False),
-        Done(Success(7, 99, '{"$": "Ending"}'), 2**40, False),
-        Done(Recorded(7, 99), 1, False),
-        Done(ENDING, 1, False),
+        Done(Success(7, 99, None), 0.5, 1, False),
+        Done(Success(7, 99, '{"$": "Ending"}'), None, 2**40, False),
+        Done(Recorded(7, 99), 0.5, 1, False),
+        Done(ENDING, 0.5, 1, False),
     ],
 )
 def test_a_message_survives_a_round_trip(message):
@@ -56,4 +56,4 @@ def test_a_message_survives_a_round_trip(message):
 
 
 def test_an_outcome_is_decoded_as_the_enum():
-    assert decode(encode(Done(ENDING, 1, False))).outcome.outcome is Outcome.FAILED
+    assert decode(encode(Done(ENDING, 0.5, 1, False))).outcome.outcome is Outcome.FAILED

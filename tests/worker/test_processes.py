@@ -17,7 +17,7 @@ from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Success
+from django_pgjobs.store.finish import EndedJob, Success
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.process_runner import ProcessOptions
@@ -38,9 +38,21 @@ def outcomes():
     return SimpleQueue()
 
 
+class RecordingPool(ProcessPool):
+    def submit(self, attempts):
+        for attempt in attempts:
+            attempt.record = self._record
+        super().submit(attempts)
+
+    def _record(self, attempt, outcome):
+        if attempt.report:
+            attempt.report(EndedJob(attempt.job.id, "failed", None, outcome.outcome))
+        self.record(attempt, outcome)
+
+
 def make_pool(finish):
     watch = DeadlineWatch()
-    pool = ProcessPool(
+    pool = RecordingPool(
         1,
         options=ProcessOptions(
             worker_id="worker-a", grace=timedelta(seconds=1), max_jobs=None, max_memory=None
@@ -48,10 +60,9 @@ def make_pool(finish):
         registry=registry,
         run_time=RunTime(),
         watch=watch,
-        finish=finish,
         random=Random(1),
     )
-    pool.watch = watch
+    pool.watch, pool.record = watch, finish
     return pool
 
 

@@ -126,11 +126,8 @@ def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worke
     attempt = worker.claim()
     assert worker.feed.finisher._session.connection
 
-    def handler():
-        return Success(*attempt.key, str(Group.objects.count()))
-
     def run():
-        outcome = run_atomically(attempt, handler, worker_id=attempt.context.worker_id)
+        outcome = run_atomically(attempt, Group.objects.count)
         worker.finish(attempt, outcome)
 
     assert trips_of(distance, run) == 4

@@ -11,8 +11,8 @@ from django_pgjobs.exceptions import EncryptionKeyMissing, StorageUnavailable
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.worker.attempts import Attempt, context_of
-from django_pgjobs.worker.run.endings import released, settled
+from django_pgjobs.worker.attempts import Attempt, Phase, context_of
+from django_pgjobs.worker.run.ends import end
 from tests.app.jobs import fail_once, noop, snooze
 from tests.store import calls
 
@@ -63,9 +63,10 @@ def test_a_job_with_one_attempt_still_waits_for_newer_code(db):
 def test_an_attempt_that_was_released_as_unstarted_cannot_start(connection):
     noop.using(max_attempts=1).enqueue()
     (job,) = calls.claim_jobs(connection).jobs
-    attempt = Attempt(job, context_of(job, "worker-a", Event()), "threads", has_ended=True)
+    attempt = Attempt(job, context_of(job, "worker-a", Event()), "threads")
 
-    ending = settled(attempt, released(attempt))
+    end([attempt])
 
+    ending = attempt.outcome
     assert (ending.outcome, ending.has_started) == (Outcome.RELEASED, False)
-    assert not attempt.begin()
+    assert not attempt.advance(Phase.RUNNING)

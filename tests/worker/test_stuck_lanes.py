@@ -18,6 +18,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import lanes
 from django_pgjobs.worker.pools.lanes import MAX_ABANDONED
+from django_pgjobs.worker.run import ends
 from tests.fix_workers import wait_until
 from tests.worker.test_event_loop import PATIENCE, Loop
 
@@ -74,6 +75,8 @@ def cancel(loop, attempt):
 
 
 def force_stop(loop, attempt):
+    ends.end([attempt])
+    loop.outcomes(1)
     loop.pool.force_stop(attempt)
 
 

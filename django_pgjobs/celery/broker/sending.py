@@ -32,6 +32,7 @@ from ...store.enqueue import NewJob
 from ...store.outages import failed_to_connect, is_unavailable
 from ...store.roles import read_tenant_setting, set_tenant_setting
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test, without_connecting
+from ..endings import TaskLifecycle
 from ..messages import STAMPS, TASK_ID, stamps_of
 from . import waiting
 from .options import TransportOptions
@@ -57,6 +58,7 @@ class TaskDefinition(JobDefinition):
     __slots__ = ()
 
     is_foreign = True
+    lifecycle = TaskLifecycle()
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ import threading
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from enum import IntEnum, auto
 from time import monotonic
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +29,17 @@ from .logs import AttemptLog
 from .persistence import outlast_outage
 from .progress import Progress
 from .uids import uid_of
+
+
+class StopReason(IntEnum):
+    """Why a handler should stop. A later one replaces an earlier one, but not the reverse."""
+
+    NONE = 0
+    CANCELLED = auto()
+    #: The database has been unreachable for a whole lease, which may have expired.
+    ISOLATED = auto()
+    LEASE_LOST = auto()
+    FORCE_STOP = auto()
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
@@ -74,7 +86,7 @@ class JobContext(BaseJobContext):
     _expires_at: float | None = field(default=None, repr=False)
     _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
-    _is_cancelled: bool = False
+    _stop_reason: StopReason = StopReason.NONE
     # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
@@ -201,7 +213,7 @@ class JobContext(BaseJobContext):
 
         If so, the handler should clean up and return. Its result is discarded.
         """
-        return self._is_cancelled
+        return bool(self._stop_reason)
 
     @property
     def is_stopping(self) -> bool:
@@ -234,9 +246,9 @@ def start_timeouts(
         context._progress = Progress(progress_timeout.total_seconds())
 
 
-def mark_cancelled(context: JobContext) -> None:
+def mark_cancelled(context: JobContext, reason: StopReason = StopReason.CANCELLED) -> None:
     """Set ``is_cancelled``. This only tells the handler; it doesn't cancel the job."""
-    context._is_cancelled = True
+    context._stop_reason = max(context._stop_reason, reason)
 
 
 def reported_progress(context: JobContext) -> Progress | None:

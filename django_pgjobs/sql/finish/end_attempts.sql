@@ -48,7 +48,7 @@
 --
 -- Only the owner of a running attempt can write anything. Each attempt gets a row in job_attempts.
 --
--- Returns `id`, the new `status` and `batch_id` (null for an unfinished job) of each job whose
+-- Returns `id`, the new `status`, `batch_id` (null for an unfinished job) and the stored `outcome` of each job whose
 -- attempt was recorded. For the others, see resolve_attempts.
 -- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
@@ -205,7 +205,8 @@ waiting AS (
     WHERE @is_owned_by(jobs_active, owned, %(worker_id)s::text)
         AND owned.status NOT IN ('dead', 'cancelled')
     RETURNING jobs_active.id,
-        jobs_active.status
+        jobs_active.status,
+        owned.outcome
 ),
 -- Maintenance marks the awaited job (see watch_jobs), or finds that it has finished meanwhile.
 awaited AS (
@@ -241,10 +242,13 @@ buried AS (
 )
 SELECT waiting.id,
     waiting.status,
-    NULL AS batch_id
+    NULL AS batch_id,
+    waiting.outcome
 FROM waiting
 UNION ALL
 SELECT buried.id,
     buried.status,
-    buried.batch_id
+    buried.batch_id,
+    owned.outcome
 FROM buried
+JOIN owned ON owned.id = buried.id

@@ -74,7 +74,7 @@ class Admission:
         worker_id: WorkerId,
         unblocker: Unblocker,
         room: Callable[[str], int],
-        release: Callable[[list[ClaimedJob]], None],
+        release: Callable[[list[ClaimedJob]], object],
         hooks: Callable[[], Sequence[DeclaredHook]] = list,
         prefetches: bool = True,
     ) -> None:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from queue import Empty, SimpleQueue
 from random import Random
 from time import monotonic
@@ -36,8 +36,9 @@ from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
-from ..run.endings import released, settled
-from ..run.reporting import report_interrupted
+from ..run.connection_cleanup import close_connections
+from ..run.endings import released
+from ..run.reporting import ReportThread, report, was_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded
@@ -69,9 +70,6 @@ class Finisher(ServiceThread):
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
     the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
 
-    Args:
-        sees_context: Returns whether the handler of a job can read ``is_cancelled``.
-
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
     """
@@ -88,7 +86,6 @@ class Finisher(ServiceThread):
         tally: Tally,
         measurements: Measurements,
         unblocker: Unblocker,
-        sees_context: Callable[[str], bool] = lambda job_name: True,
     ) -> None:
         super().__init__(
             "pgjobs-finisher",
@@ -103,41 +100,23 @@ class Finisher(ServiceThread):
         self._tally = tally
         self._measurements = measurements
         self._unblocker = unblocker
-        self._sees_context = sees_context
+        self._reports = ReportThread(close_connections)
         # None marks the end: see stop().
         self._submitted: SimpleQueue[Ended | None] = SimpleQueue()
-        self._submitting = threading.Lock()
         self._batches: deque[Sequence[Ended]] = deque()
         self._locked: list[Ended] = []
         self._retry_locked_at = 0.0
         self._stop_requested = False
         self.deaths = 0
 
+    def start(self) -> None:
+        """Start the threads."""
+        self._reports.start()
+        super().start()
+
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Queue an outcome to be recorded.
-
-        Only an attempt's first outcome counts: a handler may return after its job was requeued.
-        """
-        with self._submitting:
-            is_first, attempt.has_ended = not attempt.has_ended, True
-        if attempt.is_lost and self._may_have_stopped_early(attempt, outcome):
-            # After an outage, the lease may turn out to be valid, and the outcome be recorded.
-            outcome = released(attempt)
-        if isinstance(outcome, Ending):
-            outcome = settled(attempt, outcome)
-        if is_first:
-            attempt.has_result = not _is_requeue(outcome)
-            self._submitted.put((attempt, outcome))
-
-    def _may_have_stopped_early(self, attempt: Attempt, outcome: AttemptOutcome) -> bool:
-        if isinstance(outcome, Ending):
-            return outcome.outcome is Outcome.CANCELLED
-        return isinstance(outcome, Success) and self._sees_context(attempt.job.job_name)
-
-    def submit_all(self, ended: Iterable[Ended]) -> None:
-        """Queue several outcomes, like ``submit``."""
-        for attempt, outcome in ended:
-            self.submit(attempt, outcome)
+        """Queue an outcome to be recorded."""
+        self._submitted.put((attempt, outcome))
 
     def stop(self, *, timeout: float) -> None:
         """Record the submitted outcomes and stop. Give up after ``timeout`` seconds.
@@ -145,9 +124,11 @@ class Finisher(ServiceThread):
         An outcome that is still unrecorded by then, for example because its row stays locked, is
         lost. That job runs again when its lease expires.
         """
+        deadline = monotonic() + timeout
         self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
+        self._reports.stop(timeout=max(0.0, deadline - monotonic()))
 
     def _step(self) -> None:
         """Write the gathered outcomes. After a transient error, the next step retries."""
@@ -236,22 +217,31 @@ class Finisher(ServiceThread):
         """Write a batch of successes or of other endings, never both. See ``parts_of``."""
         _, first = batch[0]
         ended = self._end(batch) if isinstance(first, Ending) else self._complete(batch)
-        written = {job.id: job for job in ended}
-        recorded, noted, rejected = [], [], []
+        stored = {job.id: job for job in ended}
+        rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
+        stored |= cancel_unrecorded(self._session.connection, rejected, self._worker_id)
+        # No statement follows, so a retry can't count or report an attempt twice.
+        recorded, noted = [], []
         for attempt, outcome in batch:
-            job = written.get(attempt.job.id)
-            if job is None:
-                rejected.append(attempt)
-                continue
-            recorded.append((attempt.job, outcome))
-            how = _measured_as(outcome) if isinstance(outcome, Ending) else Outcome.COMPLETED
-            noted.append((attempt, how, job.status))
-            if job.batch_id is not None:
-                attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
+            if (job := stored.get(attempt.job.id)) is not None:
+                recorded.append((attempt.job, outcome))
+                noted.append((attempt, _measured_as(outcome, job), job.status))
+                self._report(attempt, job)
+                if job.batch_id is not None:
+                    attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
+            # Its exception refers to the attempt, and would wait for the garbage collector.
+            attempt.report = None
         self._tally.note(recorded)
         self._measurements.note_endings(noted)
-        if rejected:
-            cancel_unrecorded(self._session.connection, rejected, self._worker_id)
+
+    def _report(self, attempt: Attempt, job: EndedJob) -> None:
+        self.deaths += job.status == JobStatus.DEAD
+        if attempt.report is not None:
+            self._note_progress()
+            self._reports.submit(partial(attempt.report, job))
+        elif was_interrupted(attempt, job):
+            # A pool that does its own reporting doesn't learn of this.
+            self._reports.submit(partial(report, attempt, None, job))
 
     def _complete(self, batch: Sequence[Ended]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
@@ -271,7 +261,7 @@ class Finisher(ServiceThread):
 
     def _end(self, batch: Sequence[Ended]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
-        ended = end_attempts(
+        return end_attempts(
             self._session.connection,
             [
                 self._tally.judge(attempt.job, outcome)
@@ -282,12 +272,6 @@ class Finisher(ServiceThread):
             backoff_base=self._backoff_base,
             backoff_cap=self._backoff_cap,
         )
-        self.deaths += sum(job.status == JobStatus.DEAD for job in ended)
-        statuses = {job.id: job.status for job in ended}
-        for attempt, outcome in batch:
-            if _is_requeue(outcome) and statuses.get(attempt.job.id) == JobStatus.DEAD:
-                report_interrupted(attempt, self._worker_id)
-        return ended
 
     def _reduce(self, batch: Sequence[Ended], error: psycopg.Error) -> list[Sequence[Ended]]:
         """Return smaller batches to replace one that the server will never accept.
@@ -307,9 +291,9 @@ class Finisher(ServiceThread):
             return [[(attempt, Success(*attempt.key, _REJECTED_RESULT))]]
         if isinstance(outcome, Ending) and outcome.error_message is not None:
             # A failure without its error would explain nothing, so requeue with a long delay.
-            instead = settled(attempt, released(attempt, delay=self._backoff_cap))
-            if instead != outcome:
-                return [[(attempt, instead)]]
+            requeue = released(attempt, delay=self._backoff_cap)
+            attempt.outcome = replace(requeue, has_started=outcome.has_started)
+            return [[(attempt, attempt.outcome)]]
         self._in_flight.give_up(attempt)
         return []
 
@@ -324,14 +308,13 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
-def _measured_as(ending: Ending) -> str:
-    if ending.retries_step:
-        return Outcome.FAILED
-    return SUSPENDED if ending.is_suspension else ending.outcome
-
-
-def _is_requeue(outcome: AttemptOutcome) -> bool:
-    return isinstance(outcome, Ending) and outcome.outcome is Outcome.RELEASED
+def _measured_as(outcome: AttemptOutcome, stored: EndedJob) -> str:
+    if isinstance(outcome, Ending) and stored.outcome == Outcome.SNOOZED:
+        if outcome.retries_call:
+            return Outcome.FAILED
+        if outcome.is_suspension:
+            return SUSPENDED
+    return stored.outcome
 
 
 def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:

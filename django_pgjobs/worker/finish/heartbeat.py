@@ -14,11 +14,13 @@ from typing import Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.attempts.context import mark_cancelled, reported_progress
+from ...definitions.attempts.context import StopReason, mark_cancelled, reported_progress
 from ...definitions.attempts.inspections import encode_inspection
+from ...states import JobStatus, Outcome
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, JobId, WorkerId
 from ...store.finish import (
+    EndedJob,
     Renewal,
     check_leases,
     find_force_stopped,
@@ -217,10 +219,6 @@ class Heartbeat(ServiceThread):
             for attempt, renewal in answers
             if not (renewal.is_owned or attempt.has_ended or attempt.is_lost)
         ]
-        if lost:
-            keys = [attempt.key for attempt in lost]
-            for token in find_force_stopped(connection, keys, worker_id=self._worker_id):
-                by_token[token].is_force_stopped = True
         cancel_unrecorded(connection, lost, self._worker_id)
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
@@ -244,7 +242,7 @@ class Heartbeat(ServiceThread):
         self._beat_at = 0.0
         if monotonic() - self._renewed_at > self._lease.total_seconds():
             for attempt in self._in_flight.all():
-                cancel_lost(attempt)
+                cancel_lost(attempt, StopReason.ISOLATED)
                 self._on_unwanted(attempt)
             self._on_isolation()
 
@@ -255,16 +253,21 @@ class Heartbeat(ServiceThread):
 
 def cancel_unrecorded(
     connection: Executor, attempts: Sequence[Attempt], worker_id: WorkerId
-) -> None:
+) -> dict[JobId, EndedJob]:
     """Treat attempts that no longer own their job as lost, unless their outcome is recorded.
 
     It can be recorded without the worker knowing yet: the response to the write was lost, or an
-    atomic job has just committed its own success.
+    atomic job has just committed its own success. Return what is recorded, including force stops.
     """
     if not attempts:
-        return
-    resolved = resolve_attempts(connection, [one.key for one in attempts], worker_id=worker_id)
-    recorded = {one.id for one in resolved if one.is_recorded}
-    for attempt in attempts:
-        if attempt.job.id not in recorded:
-            cancel_lost(attempt)
+        return {}
+    keys = [attempt.key for attempt in attempts]
+    stored = {job.id: job for job in resolve_attempts(connection, keys, worker_id=worker_id)}
+    lost = [attempt for attempt in attempts if attempt.job.id not in stored]
+    forced = find_force_stopped(connection, keys, worker_id=worker_id) if lost else []
+    for attempt in lost:
+        job_id, token = attempt.key
+        cancel_lost(attempt, StopReason.FORCE_STOP if token in forced else StopReason.LEASE_LOST)
+        if token in forced:
+            stored[job_id] = EndedJob(job_id, JobStatus.CANCELLED, None, Outcome.CANCELLED)
+    return stored

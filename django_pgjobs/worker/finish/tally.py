@@ -105,7 +105,7 @@ class Tally:
         with self._lock:
             here = self._counts[subject]
             known = self._totals.get(subject, Outcomes(subject, 0, 0))
-            successes = known.successes + here.successes + ending.finished_steps
+            successes = known.successes + here.successes + ending.successful_calls
             retries = known.failures + here.failures + 1
         return replace(ending, spread=budget.spread(successes=successes, retries=retries))
 
@@ -228,12 +228,12 @@ def _calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
     if not isinstance(outcome, Ending):
         return [False]
-    return [False] * outcome.finished_steps + [True] * _is_failure(outcome)
+    return [False] * outcome.successful_calls + [True] * _is_failure(outcome)
 
 
 def _is_failure(ending: Ending) -> bool:
     # A bug in the job, or a snooze, does not indicate an outage of the service it calls.
-    return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_step
+    return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_call
 
 
 def _subjects(definition: JobDefinition) -> list[str]:

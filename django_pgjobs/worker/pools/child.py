@@ -4,9 +4,9 @@ A child runs one job at a time, in its main thread. Messages are JSON, never pic
 
 ::
 
-    worker   -> process   a ClaimedJob
-    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, InStep or
-                          Snapshot, and Done
+    worker   -> process   a ClaimedJob, and after a failure the EndedJob to report
+    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, Shielded or
+                          Snapshot, and Done; Ready again after a report
 
 A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
 job". End of file on that pipe means that the worker has died.
@@ -30,22 +30,28 @@ from types import FrameType
 from typing import Any, Final, get_args
 
 from ...conf import PgJobsSettings, get_settings
-from ...definitions.attempts.context import JobContext, mark_cancelled, reported_progress
+from ...definitions.attempts.context import (
+    JobContext,
+    StopReason,
+    mark_cancelled,
+    reported_progress,
+)
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
 from ...states import Outcome
 from ...store.claim import ClaimedJob
-from ...store.execute import FenceToken, WorkerId, read_statements
-from ...store.finish import AttemptOutcome, Ending
+from ...store.execute import WorkerId, read_statements
+from ...store.finish import AttemptOutcome, EndedJob, Ending
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
-from ..capacity import RunTime
 from ..extensions import find_extension
 from ..forks import isolate_forks
-from ..run.connection_cleanup import QueryMonitor
+from ..run.connection_cleanup import QueryMonitor, clean_connections
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
+from ..run.endings import released
 from ..run.execution import Execution
+from ..run.handler_call import sync_chain
 from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
 from ..run.sharing import share_nothing
@@ -81,12 +87,14 @@ class Done:
     """An attempt has finished.
 
     Attributes:
+        seconds: The handler's run time, or None if the job was requeued right away.
         memory: The resident size of the process, in bytes.
         is_out_of_memory: The handler raised MemoryError.
         has_leftovers: The attempt ended early, and left what only the end of the process can stop.
     """
 
     outcome: AttemptOutcome
+    seconds: float | None
     memory: int
     is_out_of_memory: bool
     has_leftovers: bool = False
@@ -110,11 +118,11 @@ class TimeLimits:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class InStep:
-    """The handler of a cancelled job is finishing a step. Repeated until that is recorded."""
+class Shielded:
+    """The handler of a cancelled job has work to record first. Repeated until it has."""
 
 
-Message = ClaimedJob | Ready | InStep | TimeLimits | ProgressMessage | Snapshot | Done
+Message = ClaimedJob | EndedJob | Ready | Shielded | TimeLimits | ProgressMessage | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
     cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
@@ -196,7 +204,7 @@ class Child:
         self._stopping = threading.Event()
         self._attempt: Attempt | None = None
         self._sending = threading.Lock()
-        self._cancelled_token: FenceToken | None = None
+        self._last_stop: dict[int, StopReason] = {}
 
     def start_commands(self) -> None:
         """Start the thread that receives commands."""
@@ -207,14 +215,14 @@ class Child:
     def serve(self, definitions: Registry, settings: PgJobsSettings) -> None:
         """Run jobs until the worker closes the socket."""
         watch = DeadlineWatch()
-        execution = Execution.from_settings(
-            settings,
+        exhausted = threading.Event()
+        # If a handler is overdue, the worker kills this process.
+        execution = Execution(
             registry=definitions,
-            run_time=RunTime(),
+            chain=sync_chain(settings.whole_middleware, definitions),
+            on_exhaustion=exhausted.set,
             watch=watch,
-            # Nothing to do here: the worker kills this process, even if it is unresponsive.
-            on_overdue=lambda attempt: None,
-            worker_id=self._worker_id,
+            grace=settings.timeout_grace,
         )
         QueryMonitor(comments=settings.comment_queries).start()
         start_reusing(watch)
@@ -223,7 +231,8 @@ class Child:
         if extension := find_extension(definitions):
             extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
         self._send(Ready())
-        while (job := self._next_job()) is not None:
+        job = self._receive()
+        while job is not None:
             definition = definitions.load(job.job_name)
             if definition is not None and (timeout := definition.effective_timeout):
                 # faulthandler's thread doesn't need the GIL. It writes the stack just before the
@@ -233,13 +242,15 @@ class Child:
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
             threads = threading.enumerate()
-            outcome = execution.run(attempt)
+            execution.run(attempt)
             faulthandler.cancel_dump_traceback_later()
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
-            self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory, has_leftovers))
+            outcome, memory = attempt.outcome or released(attempt), resident_bytes()
+            self._send(Done(outcome, attempt.seconds, memory, exhausted.is_set(), has_leftovers))
+            job = self._report_and_receive(attempt)
         stop_reusing()
         if extension:
             extension.child_stopping()
@@ -255,26 +266,37 @@ class Child:
             attempt = self._attempt
             message = _progress_of(attempt) if attempt is not None else None
             with self._sending:
-                if (now := self._attempt) and now.context.is_cancelled and now.is_in_step:
-                    self._jobs.send_bytes(encode(InStep()))
+                if (now := self._attempt) and now.context.is_cancelled and now.is_shielded:
+                    self._jobs.send_bytes(encode(Shielded()))
                 # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
 
-    def _next_job(self) -> ClaimedJob | None:
+    def _receive(self) -> Any:
         try:
-            job: ClaimedJob = decode(self._jobs.recv_bytes())
+            return decode(self._jobs.recv_bytes())
         except (EOFError, OSError):
             return None
-        return job
+
+    def _report_and_receive(self, last: Attempt) -> Any:
+        """Return the next job. First, the worker may ask for a report of the last one."""
+        message, report, last.report = self._receive(), last.report, None
+        if not (report and isinstance(message, EndedJob)):
+            return message
+        report(message)
+        # An idle process must not keep the exception, or a log handler's transaction.
+        del report
+        clean_connections()
+        self._send(Ready())
+        return self._receive()
 
     def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
         context = context_of(job, self._worker_id, self._stopping, is_chunked=is_chunked)
         self._attempt = attempt = Attempt(job, context, PROCESSES)
         # The cancel command may have arrived before the job.
-        if self._cancelled_token == job.fence_token:
-            mark_cancelled(context)
+        if reason := self._last_stop.get(job.fence_token):
+            mark_cancelled(context, reason)
         return attempt
 
     def _receive_commands(self) -> None:
@@ -294,12 +316,13 @@ class Child:
                 job_id, token = map(int, command.removeprefix(END_LEFTOVERS).split())
                 end_leftovers(JobContext(id=job_id, name="", _fence_token=token))
             elif command.startswith(CANCEL):
-                self._cancel(FenceToken(int(command.removeprefix(CANCEL))))
+                token, reason = map(int, command.removeprefix(CANCEL).split())
+                self._cancel(token, StopReason(reason))
 
-    def _cancel(self, token: FenceToken) -> None:
-        self._cancelled_token = token
+    def _cancel(self, token: int, reason: StopReason) -> None:
+        self._last_stop = {token: reason}
         if (attempt := self._attempt) is not None and attempt.job.fence_token == token:
-            mark_cancelled(attempt.context)
+            mark_cancelled(attempt.context, reason)
 
     def _send_snapshot(self) -> None:
         if (attempt := self._attempt) is not None:

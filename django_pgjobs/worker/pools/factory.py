@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from random import Random
@@ -12,16 +11,11 @@ from ...definitions.attempts.timeouts import monotonic
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.execute import WorkerId
-from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import Load
-from ..feed import Finishers
-from ..finish.finisher import Finisher
 from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
-from ..run.handler_call import async_chain
-from ..run.phases import Ended
+from ..run.handler_call import async_chain, sync_chain
 from .force_stops import ForceStops
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
@@ -36,9 +30,6 @@ class PoolDependencies:
     """The parts of a worker that its pools use.
 
     Attributes:
-        stopping: Set when the worker is stopping. No handler starts after that.
-        finisher: Records the outcomes.
-        own_outcome: Returns the outcome that a chunk handler has already set for a job, if any.
         random: The source of jitter.
         on_stuck: Called when a pool is permanently stuck.
         on_exhaustion: Called when a handler in the worker's own process raises MemoryError.
@@ -47,9 +38,6 @@ class PoolDependencies:
     settings: PgJobsSettings
     registry: Registry
     worker_id: WorkerId
-    stopping: threading.Event
-    finisher: Finisher | Finishers
-    own_outcome: Callable[[Attempt], Success | Ending | None]
     random: Random
     on_stuck: Callable[[], None]
     on_exhaustion: Callable[[], None]
@@ -59,12 +47,7 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     """Build a pool for each of ``loads``, by pool name. Only the async pool is optional."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
-    stuck = StuckHandlers(
-        needs.registry,
-        unkillable,
-        finish=lambda one, ending: needs.finisher.submit(one, needs.own_outcome(one) or ending),
-        on_stuck=needs.on_stuck,
-    )
+    stuck = StuckHandlers(unkillable, needs.on_stuck)
     pools: dict[str, Pool] = {}
     pools[THREADS] = unkillable[THREADS] = thread_pool(loads[THREADS], needs, watch, stuck.abandon)
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
@@ -75,7 +58,7 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
         at = monotonic() + needs.settings.timeout_grace.total_seconds()
         watch.add(at, Alarm(lambda: stuck.check(attempt.pool)))
 
-    stops = ForceStops(pools, stuck.finish, check_after_grace)
+    stops = ForceStops(pools, check_after_grace)
     return PoolGroup(pools, watch, stops.stop, needs.settings.timeout_grace)
 
 
@@ -86,13 +69,14 @@ def new_execution(
     on_overdue: Callable[[Attempt], None],
 ) -> Execution:
     """Create the execution for a thread pool."""
-    return Execution.from_settings(
-        needs.settings,
+    return Execution(
         registry=needs.registry,
         run_time=load.run_time,
+        chain=sync_chain(needs.settings.whole_middleware, needs.registry),
+        on_exhaustion=needs.on_exhaustion,
         watch=watch,
+        grace=needs.settings.timeout_grace,
         on_overdue=on_overdue,
-        worker_id=needs.worker_id,
     )
 
 
@@ -101,7 +85,7 @@ def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
     return AsyncExecution(
         registry=needs.registry,
         run_time=load.run_time,
-        max_result_bytes=needs.settings.max_payload_bytes,
+        on_exhaustion=needs.on_exhaustion,
         chain=async_chain(needs.settings.whole_middleware, needs.registry),
     )
 
@@ -113,20 +97,7 @@ def thread_pool(
     on_overdue: Callable[[Attempt], None],
 ) -> ThreadPool:
     """Create a thread pool."""
-    execution = new_execution(load, needs, watch, on_overdue)
-    finisher, stopping = needs.finisher, needs.stopping
-
-    def work(attempt: Attempt) -> None:
-        if stopping.is_set():
-            finisher.submit_all([(one, released(one)) for one in attempt.together])
-        elif attempt.chunk:
-            finisher.submit_all(execution.run_chunk(attempt))
-        else:
-            finisher.submit(attempt, execution.run(attempt))
-        if attempt.is_out_of_memory:
-            needs.on_exhaustion()
-
-    return ThreadPool(load.size, work)
+    return ThreadPool(load.size, new_execution(load, needs, watch, on_overdue).run)
 
 
 def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> ProcessPool:
@@ -142,33 +113,14 @@ def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> Pro
         registry=needs.registry,
         run_time=load.run_time,
         watch=watch,
-        finish=needs.finisher.submit,
         random=needs.random,
     )
 
 
 def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool:
-    execution = new_async_execution(load, needs)
-    finisher, stopping = needs.finisher, needs.stopping
-
-    async def work(attempt: Attempt) -> Success | Ending:
-        if stopping.is_set():
-            ended: list[Ended] = [(one, released(one)) for one in attempt.together]
-        elif attempt.chunk:
-            ended = await execution.run_chunk(attempt)
-        else:
-            ended = [(attempt, await execution.run(attempt))]
-        if attempt.is_out_of_memory:
-            needs.on_exhaustion()
-        # The pool only tracks a chunk's first attempt, so the others are submitted here.
-        if len(ended) > 1:
-            finisher.submit_all(ended[1:])
-        return ended[0][1]
-
     return LoopPool(
         load.size,
-        work,
-        needs.finisher.submit_all,
+        new_async_execution(load, needs).run,
         threads=needs.settings.async_threads,
         grace=needs.settings.timeout_grace,
         # The same time that the jobs of a dead worker would have to wait.

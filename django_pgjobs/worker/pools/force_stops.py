@@ -7,13 +7,12 @@ timeout. In the first two cases the database rejects the outcome, which only fre
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from ...store.finish import Ending
+from ...exceptions import JobInterrupted
 from ..attempts import Attempt
-from ..run.endings import released
+from ..run.ends import end
 from ..run.leftovers import leftovers_ended
 from ..run.reporting import log
 from .pool import Pool
@@ -24,14 +23,11 @@ class ForceStops:
     """Stops handlers by force.
 
     Attributes:
-        finish: Submits an ending to the finisher.
         after_stop: Called with each attempt whose handler was stopped or abandoned.
     """
 
     pools: Mapping[str, Pool]
-    finish: Callable[[Attempt, Ending], None]
     after_stop: Callable[[Attempt], None]
-    _lock: threading.Lock = field(default_factory=threading.Lock, init=False)
 
     def stop(self, attempt: Attempt) -> None:
         """End an attempt now, and stop its handler. May block for seconds.
@@ -39,14 +35,11 @@ class ForceStops:
         A chunk has one handler for all of its jobs, so the others are requeued.
         """
         job, first, pool = attempt.job, attempt.together[0], self.pools[attempt.pool]
+        error = JobInterrupted("The worker has stopped the handler by force.")
         # A second exception would hit the thread while it cleans up after the first.
-        with self._lock:
-            if attempt.has_ended or first.is_being_stopped:
-                return
-            first.is_being_stopped = True
-        for one in attempt.together:
-            self.finish(one, released(one))
-            one.is_force_stopped = True
+        if not end(attempt.together, error=error, is_running=True):
+            return
+        first.running._is_cut_short = True
         stack = ""
         with leftovers_ended(first.running):
             stack = pool.inspect(first).stack

@@ -13,9 +13,8 @@ from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
 
-from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
-from ..run.endings import released
+from ..run.ends import end
 from ..run.origins import create_task
 from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot, take_snapshot
@@ -31,20 +30,17 @@ _CLEANUP_SECONDS: Final = 2.0
 #: Seconds between watchdog checks, and so how long it takes to detect a blocked loop.
 _CHECK_EVERY: Final = 1.0
 
-Work = Callable[[Attempt], Coroutine[Any, Any, AttemptOutcome]]
-FinishAll = Callable[[Sequence[tuple[Attempt, AttemptOutcome]]], None]
+Work = Callable[[Attempt], Coroutine[Any, Any, None]]
 
 
 class LoopPool:
     """Runs each attempt in its own task, up to ``size`` concurrently. See ``Pool``.
 
     The thread is a daemon, so a handler that blocks it forever can't keep the process alive.
-    Overhead is batched: attempts submitted together share one wake-up, and attempts that finish in
-    one iteration of the loop share one call of ``finish_all``.
+    Attempts that are submitted together share one wake-up.
 
     Args:
-        work: Runs an attempt and returns its outcome. Must not raise.
-        finish_all: Receives outcomes, in the loop's thread.
+        work: Runs an attempt and ends it. Must not raise.
         threads: How many threads the handlers share for Django's ORM.
         grace: How long a handler may keep running after its timeout.
         longest_block: How long a handler may block the loop.
@@ -58,7 +54,6 @@ class LoopPool:
         self,
         size: int,
         work: Work,
-        finish_all: FinishAll,
         *,
         threads: int,
         grace: timedelta,
@@ -68,18 +63,16 @@ class LoopPool:
     ) -> None:
         self.size = size
         self._work = work
-        self._finish_all = finish_all
         self._on_stuck = on_stuck
         self._lanes = [Lane() for _ in range(threads)]
         self._turns: Iterator[Lane] | None = None
         self._waiting: deque[Attempt] = deque()
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
-        # Both the loop's thread and abandon() remove entries. Whichever pops one ends the attempt.
+        # Both the loop's thread and abandon() remove entries.
         self._running: dict[Attempt, tuple[asyncio.Task[None], Lane]] = {}
         self._interrupted: set[Attempt] = set()
         self._abandoned: set[Attempt] = set()
-        self._outcomes: list[tuple[Attempt, AttemptOutcome]] = []
         self._is_ending = False
         self._is_stuck = False
         self._loop: asyncio.AbstractEventLoop
@@ -120,7 +113,7 @@ class LoopPool:
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that don't have a task yet.
 
-        If one gets a task at the same moment, ``work`` requeues it: see factory.py.
+        If one gets a task at the same moment, ``work`` requeues it.
         """
         return self._take_waiting()
 
@@ -208,14 +201,14 @@ class LoopPool:
             log_aside(logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker")
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
-                self._note(attempt, released(attempt))
-                self._finish_all([(one, released(one)) for one in attempt.together[1:]])
+                end(attempt.together, is_running=True)
+                self._free_slot(attempt)
 
     def _is_over(self, attempt: Attempt) -> bool:
         """Whether an attempt has ended, or its handler can only be cleaning up."""
         left = attempt.context.time_left
         is_late = left is not None and left < timedelta(0)
-        is_interrupted = attempt in self._interrupted and not attempt.is_in_step
+        is_interrupted = attempt in self._interrupted and not attempt.is_shielded
         return is_late or is_interrupted or attempt not in self._running
 
     def _run(self) -> None:
@@ -275,29 +268,23 @@ class LoopPool:
         self._running[attempt] = task, lane
 
     async def _run_attempt(self, attempt: Attempt) -> None:
-        self._note(attempt, await self._work(attempt))
+        await self._work(attempt)
+        self._free_slot(attempt)
 
-    def _note(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+    def _free_slot(self, attempt: Attempt) -> None:
         _, lane = self._running.pop(attempt, (None, None))
         self._interrupted.discard(attempt)
         if lane is None:
             self._abandoned.discard(attempt)
             return
         lane.clean_if_needed()
-        if not self._outcomes:
-            self._loop.call_soon(self._flush)
-        self._outcomes.append((attempt, outcome))
-
-    def _flush(self) -> None:
-        outcomes, self._outcomes = self._outcomes, []
-        self._finish_all(outcomes)
         self._fill()
         self._end_if_free()
 
     def _interrupt(self, attempt: Attempt) -> None:
         task, _ = self._running.get(attempt, (None, None))
-        if (attempt.is_lost or self._is_ending) and (journal := attempt.context._journal):
-            journal.abort()
+        if attempt.is_lost or self._is_ending:
+            attempt.lifecycle.abort(attempt.context)
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
             attempt.running._is_cut_short = True
@@ -311,7 +298,7 @@ class LoopPool:
         self._end_if_free()
 
     def _end_if_free(self) -> None:
-        if self._is_ending and not self._running and not self._outcomes:
+        if self._is_ending and not self._running:
             self._free.set()
 
 

@@ -9,11 +9,11 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, Protocol
 
+from ...definitions.attempts.context import StopReason
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
-from ...store.finish import AttemptOutcome
 from ..attempts import SUSPECT_AFTER, Attempt
 from ..monkey_patches import has_green_threads
 from ..run.connection_reuse import start_reusing, stop_reusing
@@ -27,20 +27,17 @@ _pool_of: Final = attrgetter("pool")
 #: Seconds that a stopping worker waits for the programs and queries of its handlers to end.
 _FORCE_STOP_WITHIN: Final = 3.0
 
-#: Receives an attempt's outcome, in any thread. Only an attempt's first outcome counts.
-Finish = Callable[[Attempt, AttemptOutcome], None]
-
 
 class Pool(Protocol):
-    """Runs up to ``size`` handlers concurrently and reports each outcome.
+    """Runs up to ``size`` handlers concurrently and ends their attempts.
 
     ::
 
-        submit ──> waiting ──> running ──> finish(attempt, outcome)
+        submit ──> waiting ──> running ──> ended (run/ends.py)
                       │
                       └── begin_drain, remove_stalled
 
-    Every submitted attempt is either finished once or removed. All methods are thread-safe and
+    Every submitted attempt is either ended or removed. All methods are thread-safe and
     don't block, unless they say otherwise.
     """
 
@@ -134,7 +131,7 @@ class PoolGroup:
         A chunk's handler keeps running until all of its jobs are cancelled or lost, or one of them
         is force stopped.
         """
-        if attempt.is_force_stopped:
+        if attempt.context._stop_reason is StopReason.FORCE_STOP:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_aside(self._force_stop, attempt)
         elif all(one.context.is_cancelled for one in attempt.chunk):
@@ -165,7 +162,9 @@ class PoolGroup:
             if attempt.takes_slot and not attempt.has_ended:
                 run_aside(self._force_stop, attempt)
         # This includes the cleanup of attempts that have just been abandoned.
-        wait(running_aside.copy(), _FORCE_STOP_WITHIN)
+        deadline = monotonic() + _FORCE_STOP_WITHIN
+        while running_aside and monotonic() < deadline:
+            wait(running_aside.copy(), deadline - monotonic())
         stop_reusing()
         self._watch.stop()
 
@@ -224,5 +223,4 @@ def _suits(definition: JobDefinition, default: str) -> str:
 
 def _is_hindered_by_patches(definition: JobDefinition) -> bool:
     needs_real_thread = definition.is_async or definition.effective_timeout is not None
-    # Celery's settings choose the pool of its tasks.
-    return needs_real_thread and not definition.is_foreign and has_green_threads()
+    return needs_real_thread and not definition.lifecycle.is_external and has_green_threads()

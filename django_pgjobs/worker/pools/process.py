@@ -28,6 +28,7 @@ from weakref import WeakSet
 from ...definitions.attempts.context import JobContext
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
+from ...store.finish import EndedJob
 from ..monkey_patches import has_green_threads
 from ..parent_databases import send_databases
 from ..run.snapshots import Snapshot
@@ -41,9 +42,9 @@ from .child import (
     INSPECT,
     STOPPING,
     Done,
-    InStep,
     ProgressMessage,
     Ready,
+    Shielded,
     TimeLimits,
     decode,
     encode,
@@ -149,7 +150,7 @@ class PoolProcess:
         self._snapshot = Snapshot()
         self._has_answered = threading.Event()
         self.is_ready = False
-        self.in_step_at = 0.0
+        self.shielded_at = 0.0
         self.jobs_run = 0
         self.memory = 0
         self.is_out_of_memory = False
@@ -187,8 +188,8 @@ class PoolProcess:
             if isinstance(message, Snapshot):
                 self._snapshot = message
                 self._has_answered.set()
-            elif isinstance(message, InStep):
-                self.in_step_at = monotonic()
+            elif isinstance(message, Shielded):
+                self.shielded_at = monotonic()
             else:
                 on_message(message)
         done: Done = message
@@ -197,9 +198,15 @@ class PoolProcess:
         self.is_out_of_memory = done.is_out_of_memory
         return done
 
-    def cancel(self, job: ClaimedJob) -> None:
-        """Tell the process that a job is cancelled."""
-        self._command(CANCEL + str(job.fence_token).encode())
+    def report(self, stored: EndedJob) -> None:
+        """Have the process report its last attempt. Raises ProcessEnded if it dies."""
+        with suppress(OSError):
+            self._jobs.send_bytes(encode(stored))
+        self.wait_until_ready()
+
+    def cancel(self, job: JobContext) -> None:
+        """Tell the process that a job should stop, and why."""
+        self._command(CANCEL + f"{job._fence_token} {job._stop_reason}".encode())
 
     def end_leftovers(self, job: JobContext) -> None:
         """Tell the process to end what an earlier attempt has started."""

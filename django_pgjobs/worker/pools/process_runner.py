@@ -6,32 +6,37 @@ import logging
 import signal
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
 from ...definitions.attempts.context import start_timeouts
-from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...exceptions import JobTimeout, ProcessDied
+from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
+from ...states import FAILURES
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, Ending
-from ..attempts import Attempt
-from ..run.connection_cleanup import close_connections
+from ...store.finish import EndedJob, Ending
+from ..attempts import Attempt, Phase
 from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.endings import classify, killed_after_cancel, killed_at_timeout, process_died, released
-from ..run.reporting import AttemptEnd, log_aside, report
+from ..run.endings import killed_after_cancel, process_died, released, stopped_at
+from ..run.ends import decide
+from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot
 from ..watchdog import run_aside
-from .child import ProgressMessage, TimeLimits
+from .child import Done, ProgressMessage, TimeLimits
 from .process import Killed, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
+
+#: Seconds that a process waits for its failure to be recorded.
+_WRITE_WITHIN: Final = 5.0
 
 #: Seconds that a replaced process gets to exit.
 _END_WITHIN: Final = 5.0
@@ -65,13 +70,13 @@ class ProcessOptions:
 class ProcessRunner:
     """Runs attempts one after another in a child process.
 
-    Only the runner's own thread may call ``prepare``, ``run``, ``recycle_if_needed`` and
-    ``close``. The other methods are thread-safe.
+    Only the runner's own thread may call ``prepare``, ``run``, ``let_child_report``,
+    ``recycle_if_needed`` and ``close``. The other methods are thread-safe.
     """
 
     def __init__(self, options: ProcessOptions, registry: Registry, watch: DeadlineWatch) -> None:
         self._options = options
-        # Long enough for the process to report a step.
+        # Long enough for the process to say that it is shielded.
         self._cancel_grace = max(options.grace.total_seconds(), 0.5)
         self._registry = registry
         self._watch = watch
@@ -85,6 +90,8 @@ class ProcessRunner:
         # The deadlines of the running attempt, and where it was at its hard time limit.
         self._alarms: list[Alarm] = []
         self._stack_at_limit = ""
+        # For let_child_report(): what was recorded, and how the worker would report that.
+        self._stored: Future[tuple[EndedJob, Callable[[EndedJob], None]]] | None = None
 
     @property
     def is_busy(self) -> bool:
@@ -123,8 +130,8 @@ class ProcessRunner:
             return None
         return process
 
-    def run(self, attempt: Attempt) -> AttemptOutcome | None:
-        """Run an attempt and return its outcome, or None if no process could be started."""
+    def run(self, attempt: Attempt) -> None:
+        """Run an attempt and decide its outcome, unless no process could be started."""
         # A suspected poison pill needs a process that no other job can have damaged. But one crash
         # can make hundreds of suspects, so those that succeed pass their process on to the next.
         is_used = self._process is not None and self._process.jobs_run > 0
@@ -133,22 +140,44 @@ class ProcessRunner:
         self._last_was_innocent = False
         process = self.prepare()
         if process is None:
-            return None
+            return
         with self._lock:
             self._attempt, self._is_cancelled = attempt, False
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
-            if attempt.context.is_cancelled or attempt.context.is_stopping or not attempt.begin():
-                return released(attempt)
-            outcome = self._run_in(process, attempt)
-            self._last_was_innocent = attempt.is_suspect and not isinstance(outcome, Ending)
-            return outcome
+            if attempt.context.is_cancelled or attempt.context.is_stopping:
+                decide(attempt, released(attempt))
+            elif attempt.start(self._registry.find(attempt.job.job_name), Phase.RUNNING):
+                self._run_in(process, attempt)
+                has_succeeded = not isinstance(attempt.outcome, Ending)
+                self._last_was_innocent = attempt.is_suspect and has_succeeded
         finally:
             with self._lock:
                 self._attempt = None
             if attempt.is_lost:
                 # The handler may have returned just before its process was told.
                 process.end_leftovers(attempt.context)
+
+    def let_child_report(self) -> None:
+        """Have the child report its failure once that is recorded: only it has the exception.
+
+        If the write takes long or the child dies, the worker reports without a traceback.
+        """
+        stored, self._stored, process = self._stored, None, self._process
+        if stored is None or process is None:
+            return
+        wait([stored], _WRITE_WITHIN)
+        if stored.cancel():
+            return
+        job, report_here = stored.result()
+        alarm = self._after(_START_WITHIN, lambda: process.kill(Killed.NOT_READY))
+        try:
+            process.report(job)
+        except ProcessEnded:
+            with self._lock:
+                self._process = None
+            run_aside(report_here, job)
+        self._watch.drop(alarm)
 
     def recycle_if_needed(self, attempt: Attempt) -> None:
         """Close the process if it should be replaced after ``attempt``."""
@@ -168,14 +197,14 @@ class ProcessRunner:
             if self._attempt is not attempt or self._process is None or self._is_cancelled:
                 return
             self._is_cancelled = True
-            self._process.cancel(attempt.job)
-        self._after(self._cancel_grace, lambda: self._kill_unless_in_step(attempt))
+            self._process.cancel(attempt.context)
+        self._after(self._cancel_grace, lambda: self._kill_unless_shielded(attempt))
 
-    def _kill_unless_in_step(self, attempt: Attempt) -> None:
+    def _kill_unless_shielded(self, attempt: Attempt) -> None:
         process = self._process
-        left = process.in_step_at + self._cancel_grace - monotonic() if process else 0
+        left = process.shielded_at + self._cancel_grace - monotonic() if process else 0
         if left > 0 and not attempt.is_lost:
-            self._after(left, lambda: self._kill_unless_in_step(attempt))
+            self._after(left, lambda: self._kill_unless_shielded(attempt))
         else:
             self._kill_if_running(attempt, Killed.CANCELLED)
 
@@ -206,8 +235,8 @@ class ProcessRunner:
         if (attempt := self._attempt) is not None:
             self._kill_if_running(attempt, Killed.STOPPED)
 
-    def _run_in(self, process: PoolProcess, attempt: Attempt) -> AttemptOutcome:
-        definition = self._registry.find(attempt.job.job_name)
+    def _run_in(self, process: PoolProcess, attempt: Attempt) -> None:
+        definition = attempt.definition
         if definition is not None and (timeout := definition.effective_timeout):
             seconds = (timeout + self._options.grace).total_seconds()
             alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)
@@ -215,26 +244,37 @@ class ProcessRunner:
         if definition is not None:
             # The progress timeout is tracked in the worker, because that renews the lease.
             start_timeouts(attempt.context, None, definition.progress_timeout)
-            if definition.runs_at_most_once:
+            if attempt.acknowledges_early:
                 attempt.context.max_attempts = 1
-        started, is_first = monotonic(), not process.jobs_run
+        is_first = not process.jobs_run
         try:
             done = process.run(attempt.job, lambda message: self._note(attempt, message))
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
-            if end.killed is Killed.STOPPED or not end.has_begun:
-                return replace(released(attempt), has_started=end.has_begun)
-            return self._report(definition, attempt, end, monotonic() - started, is_first=is_first)
+            decide(attempt, *self._ending_after(end, attempt, is_first=is_first))
+            return
         finally:
             while self._alarms:
                 self._watch.drop(self._alarms.pop())
+        self._accept(done, process, attempt)
+
+    def _accept(self, done: Done, process: PoolProcess, attempt: Attempt) -> None:
         if done.has_leftovers:
             # Before the outcome is recorded, so that nothing runs beside the retry.
             self.close(within=_LEAVE_WITHIN)
             process.kill_group()
         attempt.end_leftovers = process.end_leftovers
-        return done.outcome
+        attempt.seconds = done.seconds
+        if done.seconds is None:
+            attempt.started_at = None
+        decide(attempt, done.outcome)
+        # The child has sent them.
+        attempt.take_signals()
+        report = attempt.report
+        if done.outcome.outcome in FAILURES and self._process and not attempt.is_lost and report:
+            self._stored = Future()
+            attempt.report = partial(_pass_on, self._stored, report)
 
     def _note(self, attempt: Attempt, message: ProgressMessage | TimeLimits) -> None:
         if isinstance(message, ProgressMessage):
@@ -254,37 +294,22 @@ class ProcessRunner:
         self._stack_at_limit = (self.inspect(attempt) or Snapshot()).stack
         self._kill_if_running(attempt, Killed.TIME_LIMIT)
 
-    def _report(
-        self,
-        definition: JobDefinition | None,
-        attempt: Attempt,
-        end: ProcessEnded,
-        duration: float,
-        *,
-        is_first: bool,
-    ) -> Ending:
-        error: JobTimeout | ProcessDied
-        if end.killed is Killed.TIMEOUT and definition is not None:
-            error = JobTimeout(f"The handler kept running after its timeout. {end}")
-            ending = killed_at_timeout(definition, attempt, error, end.crash_stack)
-        elif end.killed is Killed.TIME_LIMIT and definition is not None:
-            error = JobTimeout(f"The hard time limit was exceeded. {end}")
-            ending = killed_at_timeout(definition, attempt, error, self._stack_at_limit)
-        else:
-            error = ProcessDied(str(end), exit_code=end.exit_code)
-            if end.killed is None:
-                ending = process_died(
-                    definition, attempt, error, end.crash_stack, is_first=is_first
-                )
-            elif end.killed is Killed.FORCED and definition is not None:
-                ending = classify(definition, attempt, error)
-            else:
-                ending = killed_after_cancel(attempt, error)
-        if definition is not None:
-            # The child would normally report the attempt, but it is dead.
-            ended = AttemptEnd(definition, attempt.context, ending, error, duration)
-            run_aside(_report_and_close, ended, within=_END_WITHIN)
-        return ending
+    def _ending_after(
+        self, end: ProcessEnded, attempt: Attempt, *, is_first: bool
+    ) -> tuple[Ending, Exception]:
+        """Return the ending and the error of an attempt whose process has ended."""
+        if end.killed is Killed.STOPPED or not end.has_begun:
+            return replace(released(attempt), has_started=end.has_begun), JobInterrupted(str(end))
+        if end.killed is Killed.TIMEOUT:
+            timeout = JobTimeout(f"The handler kept running after its timeout. {end}")
+            return stopped_at(attempt, timeout, end.crash_stack), timeout
+        if end.killed is Killed.TIME_LIMIT:
+            timeout = JobTimeout(f"The hard time limit was exceeded. {end}")
+            return stopped_at(attempt, timeout, self._stack_at_limit), timeout
+        death = ProcessDied(str(end), exit_code=end.exit_code)
+        if end.killed is None:
+            return process_died(attempt, death, end.crash_stack, is_first=is_first), death
+        return killed_after_cancel(attempt, death), death
 
     def _needs_recycling(self, attempt: Attempt) -> bool:
         process, options = self._process, self._options
@@ -326,10 +351,11 @@ class ProcessRunner:
         return alarm
 
 
-def _report_and_close(end: AttemptEnd) -> None:
-    report(end)
-    # Signal receivers may have used the ORM.
-    close_connections()
+def _pass_on(waiting: Future[Any], report: Callable[[EndedJob], None], stored: EndedJob) -> None:
+    if waiting.set_running_or_notify_cancel():
+        waiting.set_result((stored, report))
+    else:
+        report(stored)
 
 
 @contextmanager

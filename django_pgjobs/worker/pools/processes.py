@@ -10,6 +10,7 @@ import threading
 from collections import deque
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import partial
 from random import Random
 from time import monotonic
 from typing import Final
@@ -20,13 +21,13 @@ from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.deadlines import DeadlineWatch
 from ..run.endings import released
+from ..run.ends import end
 from ..run.snapshots import Snapshot
 from ..watchdog import VitalThread
-from .pool import Finish
 from .process_runner import ProcessOptions, ProcessRunner
 
-#: The delay of a job that is requeued because no process could be started for it.
-_NO_PROCESS_DELAY: Final = timedelta(seconds=15)
+#: Requeues a job for which no process could be started.
+_without_process: Final = partial(released, delay=timedelta(seconds=15))
 
 #: Seconds to wait for idle processes to exit.
 _END_WITHIN: Final = 6.0
@@ -46,7 +47,6 @@ class ProcessPool:
         registry: Registry,
         run_time: RunTime,
         watch: DeadlineWatch,
-        finish: Finish,
         random: Random,
     ) -> None:
         self.size = size
@@ -54,7 +54,6 @@ class ProcessPool:
         self._registry = registry
         self._run_time = run_time
         self._watch = watch
-        self._finish = finish
         self._random = random
         self._waiting: deque[Attempt] = deque()
         self._changed = threading.Condition()
@@ -168,15 +167,13 @@ class ProcessPool:
 
     def _run_attempt(self, runner: ProcessRunner, attempt: Attempt) -> None:
         started = monotonic()
-        outcome = runner.run(attempt)
-        if outcome is None:
-            outcome = released(attempt, delay=_NO_PROCESS_DELAY)
-        else:
-            attempt.seconds = monotonic() - started
-            self._run_time.note(attempt.seconds)
+        runner.run(attempt)
+        if attempt.outcome is not None:
+            self._run_time.note(monotonic() - started)
         with self._changed:
             self._free += 1
-        self._finish(attempt, outcome)
+        end([attempt], _without_process)
+        runner.let_child_report()
         runner.recycle_if_needed(attempt)
 
     def _back_off(self, failures: int) -> None:
@@ -186,8 +183,7 @@ class ProcessPool:
             if not self._ready and not self.is_busy:
                 unrunnable = list(self._waiting)
                 self._waiting.clear()
-        for attempt in unrunnable:
-            self._finish(attempt, released(attempt, delay=_NO_PROCESS_DELAY))
+        end(unrunnable, _without_process)
         with self._changed:
             self._changed.wait_for(
                 lambda: self._is_draining, pause_before_restart(failures, self._random)

@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from ...definitions.registry import Registry
-from ...store.finish import Ending
+from ...exceptions import JobTimeout
 from ..attempts import Attempt
-from ..run.endings import abandoned
+from ..run.endings import stopped_at
+from ..run.ends import end
 from ..run.leftovers import leftovers_ended
-from ..run.reporting import log, report_abandoned
+from ..run.reporting import log
 from ..watchdog import run_aside
 
 
@@ -38,13 +38,10 @@ class StuckHandlers:
     """Ends the attempts of stuck handlers, and reports a pool that is no longer usable.
 
     Attributes:
-        finish: Submits an ending to the finisher.
         on_stuck: Called when more than half of a pool, or the event loop itself, is stuck.
     """
 
-    registry: Registry
     pools: Mapping[str, Unkillable]
-    finish: Callable[[Attempt, Ending], None]
     on_stuck: Callable[[], None]
 
     def abandon(self, attempt: Attempt, reason: str = "kept running after its timeout") -> None:
@@ -53,20 +50,19 @@ class StuckHandlers:
         stack = pool.abandon(attempt)
         if stack is None:
             return
-        definition = self.registry.get(job.job_name)
-        if (timeout := definition.effective_timeout) is not None:
-            attempt.seconds = timeout.total_seconds()
+        error = JobTimeout(
+            f"The handler {reason} and was abandoned. It may still be running. The traceback "
+            "shows the call that could not be interrupted."
+        )
         attempt.running._is_cut_short = True
-        endings = [(one, abandoned(definition, one, stack, reason)) for one in attempt.together]
         with leftovers_ended(attempt.running):
-            for one, ending in endings:
-                self.finish(one, ending)
+            end(
+                attempt.together, lambda one: stopped_at(one, error, stack), error, is_running=True
+            )
         self.check(attempt.pool)
         # Last, because the handler may hold one of logging's locks.
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
         log(logging.ERROR, message, reason, job.id, job.job_name, pool.stuck)
-        for one, ending in endings:
-            report_abandoned(one, ending)
 
     def check(self, name: str) -> None:
         """Report a pool if more than half of it is stuck."""

@@ -67,7 +67,7 @@ class ThreadPool:
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started.
 
-        If a thread takes one at the same moment, ``work`` requeues it: see factory.py.
+        If a thread takes one at the same moment, ``work`` requeues it.
         """
         return self._take_waiting()
 

@@ -35,15 +35,14 @@ from ...store.handlers import (
     unless_changed,
 )
 from ..attempts import Attempt
+from . import ends
 from .reporting import log
 
 #: The insert into the history can fail while the maintenance process attaches today's partition.
 _TRIES: Final = 5
 
 
-def run_atomically(
-    attempt: Attempt, call: Callable[[], Success], *, worker_id: WorkerId
-) -> Recorded | Success:
+def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | Success:
     """Call the handler, and commit its writes with its success.
 
     Raises:
@@ -60,9 +59,9 @@ def run_atomically(
     try:
         with own.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.
-            success = call()
+            success = ends.success(attempt, call())
             own.note_returned()
-            outcome = _record(connection, success, worker_id)
+            outcome = _record(connection, success, WorkerId(attempt.context.worker_id))
     except BaseException as error:
         if own.may_repeat_after(error):
             raise Snooze(0) from error

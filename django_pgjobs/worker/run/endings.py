@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import logging
 import traceback
+from asyncio import CancelledError
+from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
 from ...conf import LONGEST_DURATION
 from ...definitions.attempts.context import captured_log, is_final_error
-from ...definitions.attempts.continuations import Continuation
 from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
@@ -27,11 +28,10 @@ from ...definitions.attempts.errors import (
     traceback_of,
 )
 from ...definitions.definition import JobDefinition
-from ...definitions.pools import PROCESSES
+from ...definitions.pools import ASYNC
 from ...definitions.retries import Backoff, chosen_delay, may_succeed
 from ...exceptions import (
     EncryptionKeyMissing,
-    JobInterrupted,
     JobTimeout,
     MigrationPending,
     NewerPayload,
@@ -40,12 +40,12 @@ from ...exceptions import (
     StorageUnavailable,
 )
 from ...outcomes import Cancel, Expired, Retry, Snooze, Suspended, suspension_in
-from ...states import EXPIRED, Outcome
+from ...states import EXPIRED, FAILURES, Outcome
 from ...store.finish import Ending
 from ...store.migrations import awaited_migration
 from ..attempts import Attempt
 from .excuses import excused, may_repeat
-from .reporting import FAILURES, log
+from .reporting import log
 
 #: A job that this process can't run, because it lacks the code, a key, a migration or the
 #: job's files, is requeued with a delay that grows by this much with each claim.
@@ -53,45 +53,27 @@ _REQUEUE_DELAY: Final = timedelta(seconds=15)
 _MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
 
-def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
+def classify(attempt: Attempt, error: BaseException) -> Ending:
     """Return the ending of an attempt whose handler raised ``error``. Never raises.
 
     Inspecting an exception runs the project's code, such as ``__str__``. If that raises too, the
     attempt is an ordinary failure: it must neither stop the worker nor be retried forever.
     """
     try:
-        was_requeued = attempt.has_ended and isinstance(error, JobInterrupted)
-        if attempt.is_force_stopped:
-            # Whatever the handler raised is our own doing. The rest of a chunk was requeued.
-            was_requeued, error = not attempt.is_lost, Cancel("The handler was force stopped.")
-        ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
-        ending = with_steps(ending, attempt, error)
+        ending = _interrupted(attempt, error) or _classify(attempt, error)
     except BaseException as failure:
         ending = _uninspectable(attempt, failure)
-    if definition.is_foreign and is_final_error(attempt.context, error):
-        ending = replace(ending, runs_hook=False)
+    with suppress(BaseException):
+        ending = attempt.lifecycle.amend(ending, attempt.context, error)
     captured = captured_log(attempt.context)
     if captured is None:
         return ending
     return replace(ending, log=captured.text(has_failed=ending.outcome in FAILURES))
 
 
-def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
+def _classify(attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
     match error := suspension_in(error) or error:
-        case Continuation():
-            return Ending(
-                id=job_id,
-                fence_token=fence_token,
-                outcome=Outcome.SNOOZED,
-                delay=error.delay,
-                error_class=class_path(error.error),
-                error_message=message_of(error.error),
-                traceback=traceback_of(error.error),
-                fingerprint=fingerprint_of(error.error),
-                payload=error.payload,
-                max_attempts=error.max_attempts,
-            )
         case Snooze() | Suspended():
             return Ending(
                 id=job_id,
@@ -113,17 +95,28 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
         case StorageUnavailable():
             log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
-    return _failed(definition, attempt, error)
+    return _failed(attempt, error)
 
 
-def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
+def _interrupted(attempt: Attempt, error: BaseException) -> Ending | None:
+    """Return the ending of a task that the worker itself has cancelled, which is no failure."""
+    if not (isinstance(error, CancelledError) and attempt.pool == ASYNC):
+        return None
+    if attempt.context.is_cancelled:
+        return _classify(attempt, Cancel("The job was cancelled while running."))
+    return released(attempt) if attempt.context.is_stopping else None
+
+
+def _failed(attempt: Attempt, error: BaseException) -> Ending:
+    job_id, fence_token = attempt.key
+    if (definition := attempt.definition) is None:
+        return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
     if isinstance(error, TypeError):
         mismatch = definition.find_argument_error(attempt.context.arguments)
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
             ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))
             return replace(ending, has_started=False)
-    job_id, fence_token = attempt.key
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     failure = Ending(
         id=job_id,
@@ -188,18 +181,6 @@ def released(attempt: Attempt, *, delay: timedelta = timedelta(0)) -> Ending:
     return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
 
 
-def settled(attempt: Attempt, ending: Ending) -> Ending:
-    """Add whether the handler was called, for the endings whose effect depends on that."""
-    runs_once = attempt.context.max_attempts == 1
-    is_cut_short = runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
-    if not (is_cut_short or ending.outcome is Outcome.RELEASED):
-        return ending
-    if not (ending.has_started and attempt.has_begun):
-        return replace(ending, has_started=False)
-    # Only the job's row tells how far a child process got.
-    return replace(ending, has_started=None) if runs_once and attempt.pool == PROCESSES else ending
-
-
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
     """Requeue a job that needs newer code or settings, as happens during a deploy.
 
@@ -221,28 +202,9 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
     )
 
 
-def abandoned(definition: JobDefinition, attempt: Attempt, stack: str, reason: str) -> Ending:
-    """Return the timeout ending of an attempt whose thread or task is stuck.
-
-    Args:
-        stack: The stack of that thread or task.
-        reason: What the handler did, completing the sentence "The handler …".
-    """
-    error = JobTimeout(
-        f"The handler {reason} and was abandoned. It may still be running. The traceback shows "
-        "the call that could not be interrupted."
-    )
-    return replace(classify(definition, attempt, error), traceback=storable(stack, MAX_TRACEBACK))
-
-
-def killed_at_timeout(
-    definition: JobDefinition, attempt: Attempt, error: JobTimeout, stack: str
-) -> Ending:
-    """Return the ending of an attempt whose process wrote ``stack`` and was killed at timeout."""
-    return replace(
-        classify(definition, attempt, error),
-        traceback=storable(stack, MAX_TRACEBACK) if stack else None,
-    )
+def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> Ending:
+    """Return the ending of a handler that raised nothing, with its ``stack`` as the traceback."""
+    return replace(classify(attempt, error), traceback=storable(stack, MAX_TRACEBACK) or None)
 
 
 def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
@@ -256,35 +218,17 @@ def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
     )
 
 
-def process_died(
-    definition: JobDefinition | None,
-    attempt: Attempt,
-    error: ProcessDied,
-    stack: str,
-    *,
-    is_first: bool,
-) -> Ending:
+def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: bool) -> Ending:
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
     The exception is a job that was already suspected of crashing processes and has now crashed a
     fresh one on its own. That is a poison pill, and the job is dead.
 
     Args:
-        definition: None if this process doesn't know the job.
         stack: The stack that the process wrote when it crashed. May be empty.
         is_first: Whether this was the process's first job, so no other job can be the cause.
     """
-    job_id, fence_token = attempt.key
-    ending = (
-        classify(definition, attempt, error)
-        if definition is not None
-        else Ending(id=job_id, fence_token=fence_token, outcome=Outcome.LOST)
-    )
-    ending = replace(
-        ending,
-        outcome=Outcome.LOST,
-        traceback=storable(stack, MAX_TRACEBACK) if stack else None,
-    )
+    ending = replace(stopped_at(attempt, error, stack), outcome=Outcome.LOST)
     if not (attempt.is_suspect and is_first):
         return ending
     pill = PoisonPill(
@@ -292,18 +236,4 @@ def process_died(
     )
     return replace(
         ending, may_retry=False, error_class=class_path(pill), error_message=message_of(pill)
-    )
-
-
-def with_steps(ending: Ending, attempt: Attempt, error: BaseException) -> Ending:
-    """Add what the attempt's steps did, and tell a suspension from a snooze."""
-    if (journal := attempt.context._journal) is None:
-        return ending
-    pause = suspension_in(error) if ending.outcome is Outcome.SNOOZED else None
-    retries_step = pause is not None and journal.failed_steps > 0
-    return replace(
-        ending,
-        is_suspension=pause is not None and not retries_step,
-        finished_steps=journal.finished_steps,
-        retries_step=retries_step,
     )

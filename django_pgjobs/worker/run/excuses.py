@@ -55,7 +55,7 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
 
 def may_repeat(attempt: Attempt, failure: Ending) -> bool:
     """Return whether a handler that has started and failed may be called again."""
-    return failure.may_retry and attempt.context.max_attempts != 1
+    return failure.may_retry and not attempt.runs_once
 
 
 def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | None:

@@ -1,356 +1,317 @@
-"""Run one attempt: take a claimed job, call its handler and return the outcome.
+"""An attempt from start to end: in a thread (``Execution``) or a task (``AsyncExecution``).
 
-A pool calls ``run`` and passes the outcome to the finisher, which records it. The phases are::
+::
 
-    1. look up the job's definition, and close obsolete database connections
-    2. decode the arguments and start the timeouts      phases.py
-    3. record a once-only start, and send job_started   starts.py, reporting.py
-    4. call the handler through the middleware          handler_call.py, deadlines.py
-    5. turn its result into a Success                   phases.py
-       or its exception into an Ending                  endings.py
-    6. after an early end, end what it has started      leftovers.py
-    7. log the outcome and send job_finished            reporting.py
-    8. reset the thread's database connections          connection_cleanup.py
+    PREPARING   decode the arguments, record a once-only start, send job_started
+    RUNNING     call the handler through the middleware               handler_call.py
+    DECIDED     set the outcome, send job_finished and job_failed     ends.py
+    SUBMITTED   the finisher records it, and the database decides     finish/finisher.py
+                the job's status, which is then reported              reporting.py
 
-``Execution`` does this in a thread and ``AsyncExecution`` in an event loop, whose pool takes care
-of the connections. Both also run chunks: several jobs in one handler call. A job with
-``atomic=True`` records its own success, in the handler's transaction (atomic.py).
+A pool or a watchdog can end the attempt in any phase, with ``ends.end``. A single job runs as a
+chunk of one. A job with ``atomic=True`` records its own success: see atomic.py.
 """
 
 from __future__ import annotations
 
 import asyncio
 import decimal
-import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import copy_context
+from dataclasses import dataclass, field
 from datetime import timedelta
-from time import perf_counter
-from typing import Any, Self, TypeVar
+from functools import partial
+from typing import Any
 
 from asgiref.sync import sync_to_async
 
 from ... import signals
-from ...conf import PgJobsSettings
+from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
-from ...definitions.attempts.context import JobContext, set_running_job
+from ...definitions.attempts.chunks import ChunkedJob
+from ...definitions.attempts.context import (
+    JobContext,
+    captured_log,
+    set_captured_log,
+    set_running_job,
+    start_timeouts,
+)
+from ...definitions.attempts.errors import class_path
+from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...exceptions import JobTimeout
-from ...outcomes import Cancel
-from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, Ending, Success
+from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...outcomes import raise_if_outcome
+from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..watchdog import run_aside
 from .atomic import run_atomically
 from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Alarm, Deadline, DeadlineWatch
-from .endings import classify, released
-from .handler_call import acall, call, sync_chain
+from .endings import classify, for_newer_code
+from .ends import asend_signals, decide, decide_own, end, send_signals, success
+from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
-from .phases import Chunk, Ended, Phases
-from .programs import kill_programs, waits_ended
-from .reporting import areport, asend, report, send, sentry_scope
+from .programs import kill_programs, track_programs, waits_ended
+from .reporting import asend, send, sentry_scope
 from .starts import begin, needs_start, record_starts
 
-T = TypeVar("T")
+_OutcomeOf = Callable[[Attempt], AttemptOutcome]
 
 
-class Execution(Phases):
+@dataclass(kw_only=True)
+class _Driver:
+    """What both executions share. ``first`` is always the attempt that leads a chunk.
+
+    Attributes:
+        run_time: Collects how long handlers take.
+        chain: The middleware chain, or None if there is no middleware.
+        on_exhaustion: Called after a MemoryError.
+    """
+
+    registry: Registry
+    run_time: RunTime = field(default_factory=RunTime)
+    chain: GetResult | None = None
+    on_exhaustion: Callable[[], None] = lambda: None
+
+    def __post_init__(self) -> None:
+        track_programs()
+
+    def _take(self, first: Attempt) -> JobDefinition | None:
+        """Return the definition to run, or requeue the jobs and return None."""
+        definition = self.registry.find(name := first.job.job_name)
+        if definition is None:
+            error = UnknownJob(self.registry.explain_missing(name))
+            end(first.together, lambda one: for_newer_code(one, class_path(error), str(error)))
+        elif first.context.is_stopping or not all(one.start(definition) for one in first.together):
+            end(first.together, is_running=True)
+            return None
+        return definition
+
+    def _decode(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
+        """Return the attempts whose arguments can be decoded. In a chunk, others fail alone."""
+        decoded, jobs, outage = [], list[ChunkedJob](), None
+        for attempt in first.together:
+            job = attempt.context
+            try:
+                if outage is not None and FILE_MARK in attempt.job.payload:
+                    # The waits for the same storage could add up to the timeout.
+                    raise outage
+                decode(definition, attempt)
+            except BaseException as error:
+                if not isinstance(job, ChunkedJob):
+                    raise
+                job.end(error)
+                outage = error if isinstance(error, StorageUnavailable) else outage
+                continue
+            decoded.append(attempt)
+            if isinstance(job, ChunkedJob):
+                job.chunk = jobs
+                jobs.append(job)
+        return decoded
+
+    def _decide(self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None) -> None:
+        """Give the outcome of the call to each attempt that has none of its own."""
+        first.end_leftovers = end_leftovers
+        log = captured_log(first.running)
+        for attempt in first.together:
+            set_captured_log(attempt.context, log)
+            if not decide_own(attempt):
+                decide(attempt, outcome_of(attempt), error)
+        self.run_time.note(first.seconds or 0.0)
+        if issubclass(type(error), MemoryError):
+            self.on_exhaustion()
+
+
+@dataclass(kw_only=True)
+class Execution(_Driver):
     """Runs attempts synchronously. Several threads may call ``run`` at once.
 
-    Args:
+    Attributes:
         watch: The timer thread that enforces timeouts.
         grace: How long a handler may keep running after its timeout.
         on_overdue: Called with an attempt whose handler is still running after the grace period.
     """
 
-    def __init__(
-        self,
-        *,
-        registry: Registry,
-        run_time: RunTime,
-        watch: DeadlineWatch,
-        grace: timedelta,
-        on_overdue: Callable[[Attempt], None],
-        max_result_bytes: int,
-        worker_id: WorkerId,
-        chain: GetResult | None = None,
-    ) -> None:
-        super().__init__(
-            registry=registry, run_time=run_time, max_result_bytes=max_result_bytes, chain=chain
-        )
-        self._watch = watch
-        self._grace = grace.total_seconds()
-        self._on_overdue = on_overdue
-        self._worker_id = worker_id
+    watch: DeadlineWatch
+    grace: timedelta
+    on_overdue: Callable[[Attempt], None] = lambda attempt: None
 
-    @classmethod
-    def from_settings(
-        cls,
-        settings: PgJobsSettings,
-        *,
-        registry: Registry,
-        run_time: RunTime,
-        watch: DeadlineWatch,
-        on_overdue: Callable[[Attempt], None],
-        worker_id: WorkerId,
-    ) -> Self:
-        """Create an execution from the project's settings, for a worker or a child process.
-
-        Raises:
-            ImproperlyConfigured: The settings name an invalid middleware.
-        """
-        return cls(
-            registry=registry,
-            run_time=run_time,
-            watch=watch,
-            grace=settings.timeout_grace,
-            on_overdue=on_overdue,
-            max_result_bytes=settings.max_payload_bytes,
-            worker_id=worker_id,
-            chain=sync_chain(settings.whole_middleware, registry),
-        )
-
-    def run(self, attempt: Attempt) -> AttemptOutcome:
-        """Run an attempt and return its outcome. Never raises.
-
-        The handler gets a copy of the context variables, so nothing that it sets, such as the
-        language or time zone, leaks into the thread's next job.
-        """
-        definition = self._registry.find(attempt.job.job_name)
-        if definition is None:
-            return self._unknown(attempt)
-        if definition.chunk is not None:
-            return self.run_chunk(attempt)[0][1]
+    def run(self, first: Attempt) -> None:
+        """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
+        if (definition := self._take(first)) is None:
+            return
         refresh_connections()
-        outcome = copy_context().run(self._run, definition, attempt, self._execute)
+        alarms = self._set_alarms(definition, first)
+        # Nothing that the handler sets, such as the language, may leak into the thread's next job.
+        copy_context().run(self._run, definition, first)
+        for alarm in alarms:
+            self.watch.drop(alarm)
         clean_connections()
-        return outcome
+        for attempt in first.together:
+            attempt.submit()
 
-    def run_chunk(self, attempt: Attempt) -> list[Ended]:
-        """Run the chunk that ``attempt`` leads and return each job's outcome. Never raises."""
-        definition = self._registry.get(attempt.job.job_name)
-        refresh_connections()
-        outcomes = copy_context().run(self._run, definition, attempt, self._execute_chunk)
-        clean_connections()
-        return outcomes
-
-    def _run(
-        self,
-        definition: JobDefinition,
-        attempt: Attempt,
-        execute: Callable[[JobDefinition, Attempt], T],
-    ) -> T:
+    def _run(self, definition: JobDefinition, first: Attempt) -> None:
         # The decimal context is changed in place, so a copy of the variables would share it.
         decimal.setcontext(decimal.getcontext().copy())
-        if (timeout := definition.effective_timeout) is None:
-            with sentry_scope(definition, attempt):
-                return execute(definition, attempt)
-        # The deadline in _call_in_time ends before any commit. This alarm raises nothing: it is
-        # for a handler or signal receiver that is stuck and can't be interrupted.
-        overdue = Alarm(lambda: run_aside(self._on_overdue, attempt))
-        self._watch.add(monotonic() + timeout.total_seconds() + self._grace, overdue)
-        # Halfway there, free a handler that only waits for a program.
-        late = Alarm(lambda: run_aside(kill_programs, attempt.running))
-        self._watch.add(monotonic() + timeout.total_seconds() + self._grace / 2, late)
-        try:
-            with sentry_scope(definition, attempt):
-                return execute(definition, attempt)
-        finally:
-            self._watch.drop(late)
-            self._watch.drop(overdue)
+        with sentry_scope(definition, first):
+            try:
+                attempts = self._prepare(definition, first)
+                call_handler = partial(self._call, definition, attempts)
+                committed = run_atomically(first, call_handler) if definition.atomic else None
+                result = call_handler() if attempts and not committed else None
+            except BaseException as error:
+                # This includes SystemExit and CancelledError. They would kill the pool's thread,
+                # and the worker would keep renewing the job's lease forever.
+                self._end(first, partial(classify, error=error), error)
+            else:
+                self._end(first, lambda attempt: committed or success(attempt, result), None)
 
-    def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
-        chunk = Chunk(self, definition, attempt.together)
-        chunk.decode()
-        chunk.enter()
-        result = error = None
-        started = perf_counter()
-        try:
-            if starting := [one for one in chunk.decoded if needs_start(definition, one)]:
-                self._record_starts(definition, starting)
-            for job in chunk.jobs:
-                send(signals.job_started, definition, context=job)
-            started = perf_counter()
-            if chunk.jobs:
-                begin(chunk.decoded)
-                result = self._call_in_time(definition, chunk.jobs[0])
-        except BaseException as raised:
-            error = raised
-        _clean_up(attempt)
-        for end in chunk.end(result, error, classify, perf_counter() - started):
-            report(end)
-        return chunk.outcomes
-
-    def _execute(self, definition: JobDefinition, attempt: Attempt) -> AttemptOutcome:
-        started = perf_counter()
-        try:
-            self._enter(attempt)
-            self.decode(definition, attempt)
-            if needs_start(definition, attempt):
-                self._record_starts(definition, [attempt])
+    def _prepare(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
+        _enter(first)
+        attempts = self._decode(definition, first)
+        set_running_job(first.running)
+        if starting := list(filter(needs_start, attempts)):
+            record_starts(starting)
+            if not definition.atomic:
+                # The handler may run for hours before its first query, or have none.
+                clean_connections()
+        for attempt in attempts:
             send(signals.job_started, definition, context=attempt.context)
-            started = perf_counter()
-            call_handler = self._call_in_transaction if definition.atomic else self._call
-            outcome = call_handler(definition, attempt)
-        except BaseException as error:
-            # This includes SystemExit and CancelledError. They would kill the pool's thread, and
-            # the worker would keep renewing the job's lease forever.
-            _clean_up(attempt)
-            ending = classify(definition, attempt, error)
-            report(self._measure_failure(definition, attempt, ending, error, started))
-            return ending
-        _clean_up(attempt)
-        if end := self._measure_success(definition, attempt, started):
-            report(end)
-        return outcome
+        return attempts
 
-    def _record_starts(self, definition: JobDefinition, attempts: list[Attempt]) -> None:
-        record_starts(attempts)
-        if not definition.atomic:
-            # The handler may run for hours before its first query, or have none.
-            clean_connections()
-
-    def _call(self, definition: JobDefinition, attempt: Attempt) -> Success:
-        begin([attempt])
-        return self.success(attempt, self._call_in_time(definition, attempt.context))
-
-    def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
+    def _call(self, definition: JobDefinition, attempts: Sequence[Attempt]) -> Any:
+        begin(attempts)
+        context, timeout = attempts[0].context, definition.effective_timeout
+        get_result = self.chain or partial(call, definition)
         # An async handler's timeout is enforced by its event loop: see acall().
-        if (timeout := definition.effective_timeout) is None or definition.is_async:
-            return self._get_result(definition, context)
+        if timeout is None or definition.is_async:
+            return _checked(get_result(context), definition, context)
         context._expires_at = monotonic() + timeout.total_seconds()
         deadline = Deadline(
-            self._watch,
+            self.watch,
             timeout.total_seconds(),
             is_wanted=lambda: not context._is_cut_short,
             around=lambda thread_id: waits_ended(context),
         )
         try:
             with deadline:
-                return self._get_result(definition, context)
+                result = get_result(context)
         except JobTimeout:
             context._is_cut_short = True
             raise
+        return _checked(result, definition, context)
 
-    def _get_result(self, definition: JobDefinition, context: JobContext) -> Any:
-        return call(definition, context) if self._chain is None else self._chain(context)
+    def _end(self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None) -> None:
+        if first.is_cut_short:
+            release_logging_locks()
+            end_leftovers(first.running)
+            # Let signal receivers run queries, which are refused while they count as the job's.
+            set_running_job(None)
+            clean_connections()
+        self._decide(first, outcome_of, error)
+        send_signals(first.together)
 
-    def _call_in_transaction(self, definition: JobDefinition, attempt: Attempt) -> AttemptOutcome:
-        return run_atomically(
-            attempt, lambda: self._call(definition, attempt), worker_id=self._worker_id
-        )
+    def _set_alarms(self, definition: JobDefinition, first: Attempt) -> Sequence[Alarm]:
+        """Prepare for a handler or signal receiver that its timeout can't interrupt."""
+        if (timeout := definition.effective_timeout) is None:
+            return ()
+        at, grace = monotonic() + timeout.total_seconds(), self.grace.total_seconds()
+        # Halfway through the grace period, free a handler that only waits for a program.
+        late = Alarm(lambda: run_aside(kill_programs, first.running))
+        overdue = Alarm(lambda: run_aside(self.on_overdue, first))
+        self.watch.add(at + grace / 2, late)
+        self.watch.add(at + grace, overdue)
+        return late, overdue
 
 
-class AsyncExecution(Phases):
-    """Runs attempts concurrently, each as a task of the event loop that awaits ``run``."""
+class AsyncExecution(_Driver):
+    """Runs attempts concurrently, as tasks of an event loop, whose pool manages connections."""
 
-    async def run(self, attempt: Attempt) -> Success | Ending:
-        """Run an attempt and return its outcome. Never raises while the event loop is running.
-
-        The pool may cancel the task while the handler runs, because the job was cancelled, the
-        lease was lost, or the worker has to stop immediately.
-        """
-        definition = self._registry.find(attempt.job.job_name)
-        if definition is None:
-            return self._unknown(attempt)
-        if definition.chunk is not None:
-            return (await self.run_chunk(attempt))[0][1]
-        with sentry_scope(definition, attempt):
-            return await self._execute(definition, attempt)
-
-    async def _execute(self, definition: JobDefinition, attempt: Attempt) -> Success | Ending:
-        started = perf_counter()
-        try:
-            self._enter(attempt)
-            if FILE_MARK in attempt.job.payload:
-                # Reading from a file storage would block the loop.
-                await asyncio.to_thread(self.decode, definition, attempt)
+    async def run(self, first: Attempt) -> None:
+        """Like ``Execution.run``. The pool cancels the task to stop its handler."""
+        if (definition := self._take(first)) is None:
+            return
+        with sentry_scope(definition, first):
+            try:
+                attempts = await self._prepare(definition, first)
+                result = await self._call(definition, attempts) if attempts else None
+            except GeneratorExit as error:
+                # The loop may be closed, so nothing can be awaited.
+                end(first.together, partial(classify, error=error), error, is_running=True)
+            except BaseException as error:
+                # This includes SystemExit, which would stop the loop and all of its jobs.
+                await self._end(first, partial(classify, error=error), error)
             else:
-                self.decode(definition, attempt)
-            if needs_start(definition, attempt):
-                await sync_to_async(record_starts)([attempt])
-            if signals.job_started.receivers:
-                await asend(signals.job_started, definition, context=attempt.context)
-            started = perf_counter()
-            begin([attempt])
-            result = await self._get_result(definition, attempt)
-            success = self.success(attempt, result)
-        except GeneratorExit as error:
-            # The loop may be closed, so nothing can be awaited.
-            return classify(definition, attempt, error)
-        except BaseException as error:
-            # This includes SystemExit, which would stop the loop and all of its jobs.
-            ending = _ending_of(definition, attempt, error)
-            await areport(self._measure_failure(definition, attempt, ending, error, started))
-            return ending
-        if end := self._measure_success(definition, attempt, started):
-            await areport(end)
-        return success
+                await self._end(first, partial(success, result=result), None)
+        for attempt in first.together:
+            attempt.submit()
 
-    async def run_chunk(self, attempt: Attempt) -> list[Ended]:
-        """Run the chunk that ``attempt`` leads and return each job's outcome, as in ``run``."""
-        definition = self._registry.get(attempt.job.job_name)
-        with sentry_scope(definition, attempt):
-            return await self._execute_chunk(definition, attempt)
+    async def _prepare(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
+        _enter(first)
+        if any(FILE_MARK in attempt.job.payload for attempt in first.together):
+            # Reading from a file storage would block the loop.
+            attempts = await asyncio.to_thread(self._decode, definition, first)
+        else:
+            attempts = self._decode(definition, first)
+        set_running_job(first.running)
+        if starting := list(filter(needs_start, attempts)):
+            await sync_to_async(record_starts)(starting)
+        for attempt in attempts:
+            await asend(signals.job_started, definition, context=attempt.context)
+        return attempts
 
-    async def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
-        chunk = Chunk(self, definition, attempt.together)
-        result = error = None
-        started = perf_counter()
-        try:
-            await chunk.adecode()
-            chunk.enter()
-            if starting := [one for one in chunk.decoded if needs_start(definition, one)]:
-                await sync_to_async(record_starts)(starting)
-            if signals.job_started.receivers:
-                for job in chunk.jobs:
-                    await asend(signals.job_started, definition, context=job)
-            if chunk.jobs:
-                begin(chunk.decoded)
-                result = await self._get_result(definition, attempt)
-        except BaseException as raised:
-            error = raised
-        ends = chunk.end(result, error, _ending_of, perf_counter() - started)
-        # After GeneratorExit the loop may be closed, so nothing can be awaited.
-        if not isinstance(error, GeneratorExit):
-            for end in ends:
-                await areport(end)
-        return chunk.outcomes
+    async def _call(self, definition: JobDefinition, attempts: Sequence[Attempt]) -> Any:
+        begin(attempts)
+        context, get_result = attempts[0].context, self.chain or partial(acall, definition)
+        return _checked(await get_result(context), definition, context)
 
-    async def _get_result(self, definition: JobDefinition, attempt: Attempt) -> Any:
-        context = attempt.running
-        try:
-            if self._chain is None:
-                return await acall(definition, context)
-            return await self._chain(context)
-        finally:
-            if attempt.is_cut_short and sys.exc_info()[0] is not GeneratorExit:
-                await aend_leftovers(attempt.running)
-                set_running_job(None)
-            attempt.end_leftovers = end_leftovers
+    async def _end(
+        self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None
+    ) -> None:
+        if first.is_cut_short:
+            await aend_leftovers(first.running)
+            set_running_job(None)
+        self._decide(first, outcome_of, error)
+        await asend_signals(first.together)
 
 
-def _clean_up(attempt: Attempt) -> None:
-    if attempt.is_cut_short:
-        release_logging_locks()
-        end_leftovers(attempt.running)
-        # Let signal receivers run queries, which are refused as long as they count as the job's.
-        set_running_job(None)
-        clean_connections()
-    attempt.end_leftovers = end_leftovers
+def decode(definition: JobDefinition, attempt: Attempt) -> None:
+    """Prepare an attempt for its handler: decode the arguments and start the timeouts.
+
+    Raises:
+        NewerPayload: The arguments were enqueued by a newer version of the code.
+        UndecodablePayload: The arguments cannot be decoded.
+        EncryptionKeyMissing: This process doesn't have the key that encrypted them.
+        StorageUnavailable: Their files cannot be read right now.
+    """
+    job = attempt.job
+    if job.payload_version > definition.payload_version:
+        raise NewerPayload(
+            f"The arguments of {job.job_name} have payload version {job.payload_version}, but "
+            f"this process only supports versions up to {definition.payload_version}."
+        )
+    arguments = read_arguments(
+        job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
+    )
+    attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
+    start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
+    if attempt.acknowledges_early:
+        attempt.context.max_attempts = 1
 
 
-def _ending_of(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
-    """Like ``classify``, but the worker's own cancellation of a task is not a failure."""
-    if isinstance(error, asyncio.CancelledError):
-        if attempt.context.is_cancelled:
-            return classify(definition, attempt, Cancel("The job was cancelled while running."))
-        if attempt.context.is_stopping:
-            return released(attempt)
-    return classify(definition, attempt, error)
+def _enter(first: Attempt) -> None:
+    set_running_job(first.context)
+    # All jobs of a chunk have the same language: see claim/chunks.py.
+    activate_language(first.job.meta)
+
+
+def _checked(result: Any, definition: JobDefinition, context: JobContext) -> Any:
+    """Return what the middleware has returned, unless that is no success after all."""
+    raise_if_outcome(result)
+    definition.lifecycle.check_success(context)
+    return result

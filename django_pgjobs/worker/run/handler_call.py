@@ -17,16 +17,18 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
+from functools import partial
 from inspect import isawaitable
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured, MiddlewareNotUsed
 
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.lifecycle import Lifecycle
 from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
 from ...definitions.attempts.timeouts import has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
@@ -71,8 +73,21 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     """
     if definition.is_async:
         return _call_in_own_loop(definition, context)
+    forks, lifecycle = _forks.count, definition.lifecycle
     try:
-        result = _call_and_settle(definition, context)
+        try:
+            result = _bind(definition, context)()
+            _exit_if_forked(forks)
+            _raise_returned(result, lifecycle, context)
+        except BaseException as error:
+            _exit_if_forked(forks)
+            lifecycle.after_call(context, error)
+            raise
+        # A sync decorator around a coroutine function returns an awaitable.
+        if result is not None and isawaitable(result):
+            result = async_to_sync(_await_noted)(result, lifecycle, context)
+        else:
+            lifecycle.after_call(context, None)
     except BaseException as error:
         _enforce_timeout(context, error)
         raise
@@ -122,52 +137,28 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
         has_returned.set()
 
 
-def _call_and_settle(definition: JobDefinition, context: JobContext) -> Any:
-    try:
-        result = _call_sync(definition, context)
-        _raise_returned(result, context)
-    except BaseException as error:
-        if context._journal is not None:
-            context._journal.settle(error)
-        raise
-    # A sync decorator around a coroutine function returns an awaitable.
-    if result is not None and isawaitable(result):
-        return async_to_sync(_await)(result, context)
-    if context._journal is not None:
-        context._journal.settle(None)
-    return result
-
-
-async def _await_and_settle(awaitable: Awaitable[Any], context: JobContext) -> Any:
-    """Await a handler, and then the steps that it has begun."""
+async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
     try:
         result = await awaitable
-        _raise_returned(result, context)
+        _raise_returned(result, lifecycle, context)
     except BaseException as error:
-        if context._journal is not None and not issubclass(type(error), GeneratorExit):
-            await context._journal.asettle(error)
+        if not issubclass(type(error), GeneratorExit):
+            await lifecycle.aafter_call(context, error)
         raise
-    if context._journal is not None:
-        await context._journal.asettle(None)
+    await lifecycle.aafter_call(context, None)
     return result
 
 
-def _raise_returned(result: Any, context: JobContext) -> None:
-    """Raise a returned Retry, Snooze or Cancel before the journal and the middleware see it."""
+async def _await_noted(result: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
+    with task_noted(context):
+        return await _await(result, lifecycle, context)
+
+
+def _raise_returned(result: Any, lifecycle: Lifecycle, context: JobContext) -> None:
+    """Raise a returned Retry, Snooze or Cancel, as if in the handler's last except block."""
     if result is not None and (outcome := returned_outcome(result)) is not None:
-        if context._journal is not None:
-            # As if it were raised in the except block, so that the failed step runs again.
-            outcome.__context__ = context._journal.last_failure()
+        outcome.__context__ = lifecycle.handled_error(context) or outcome.__context__
         raise outcome
-
-
-def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
-    before = _forks.count
-    try:
-        return _begin(definition, context)
-    finally:
-        if _forks.count != before:
-            _exit_forked_child()
 
 
 async def acall(definition: JobDefinition, context: JobContext) -> Any:
@@ -179,11 +170,10 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
     before = _forks.count
     try:
         if (timeout := definition.effective_timeout) is None:
-            return await _await_and_settle(_begin(definition, context), context)
-        return await _begin_in_time(definition, context, timeout)
+            return await _await(_bind(definition, context)(), definition.lifecycle, context)
+        return await _acall_in_time(definition, context, timeout)
     finally:
-        if _forks.count != before:
-            _exit_forked_child()
+        _exit_if_forked(before)
 
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
@@ -191,14 +181,14 @@ async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
         return await acall(definition, context)
 
 
-async def _begin_in_time(
+async def _acall_in_time(
     definition: JobDefinition, context: JobContext, timeout: timedelta
 ) -> Any:
     context._expires_at = monotonic() + timeout.total_seconds()
     limit = asyncio.timeout(timeout.total_seconds())
     try:
         async with limit:
-            result = await _await_and_settle(_begin(definition, context), context)
+            result = await _await(_bind(definition, context)(), definition.lifecycle, context)
     except asyncio.CancelledError:
         raise
     except BaseException as error:
@@ -212,27 +202,24 @@ async def _begin_in_time(
     return result
 
 
-def _begin(definition: JobDefinition, context: JobContext) -> Any:
-    """Call the job's function with its arguments, or with all the jobs of a chunk."""
+def _bind(definition: JobDefinition, context: JobContext) -> Callable[[], Any]:
+    """Bind the job's function to its arguments, or to all the jobs of a chunk."""
     if isinstance(context, ChunkedJob):
-        return definition.function(context.chunk)
+        return partial(definition.function, context.chunk)
     if definition.takes_context:
-        return definition.function(context, **context.arguments)
-    return definition.function(**context.arguments)
+        return partial(definition.function, context, **context.arguments)
+    return partial(definition.function, **context.arguments)
 
 
-async def _await(result: Awaitable[Any], context: JobContext) -> Any:
-    with task_noted(context):
-        return await _await_and_settle(result, context)
-
-
-def _exit_forked_child() -> NoReturn:
-    """Exit this process, because a handler forked the worker and returned in the child.
+def _exit_if_forked(forks_before: int) -> None:
+    """Exit this process if a handler has forked the worker and returned in the child.
 
     The child has one of the worker's threads and copies of all its connections. It would write the
     outcome to them in the middle of the worker's own traffic. Then it would wait for work forever
     and keep the connections open after the worker has exited.
     """
+    if _forks.count == forks_before:
+        return
     error = sys.exc_info()[1]
     # Use the exit code that the interpreter would use.
     code = error.code if isinstance(error, SystemExit) else int(error is not None)

@@ -1,4 +1,4 @@
-"""Report an attempt: write its log line and send its signals. Never raises.
+"""Report what was recorded of an attempt, to the log and to Sentry. Nothing here raises.
 
 The line is logged directly and not by a signal receiver, because sending a signal costs as much as
 all the other overhead of a small job.
@@ -12,9 +12,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from contextvars import copy_context
+from queue import Queue
 from typing import Any, Final
 
 from django.dispatch import Signal
@@ -22,82 +23,53 @@ from django.dispatch import Signal
 from ... import signals
 from ...conf import get_settings
 from ...definitions.arguments.encryption import has_encrypted
-from ...definitions.attempts.context import JobContext, mark_cancelled
+from ...definitions.attempts.context import StopReason, mark_cancelled
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
-from ...sentry import capture_loss, find_reporter
+from ...sentry import find_reporter
 from ...sentry.marks import IS_REPORTED
-from ...states import JobStatus, Outcome
+from ...states import FAILURES, FINAL, JobStatus
 from ...store.execute import WorkerId
-from ...store.finish import Ending
+from ...store.finish import AttemptOutcome, EndedJob, Ending
 from ...store.maintenance.upkeep import ReapedAttempt
 from ..attempts import Attempt
-from ..watchdog import run_aside
+from ..watchdog import VitalThread, run_aside
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-_EXPECTED: Final = frozenset(
-    {Outcome.COMPLETED, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.RELEASED}
-)
-_REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
-#: The outcomes that count as a failed attempt.
-FAILURES: Final = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
+#: The finisher waits when this many reports do. Each may hold the variables of a traceback.
+_MAX_WAITING: Final = 10_000
 
 _NO_SCOPE: Final = nullcontext()
 _SENTRY_FAILED: Final = "Reporting to Sentry failed"
 
 
-@dataclass(slots=True)
-class AttemptEnd:
-    """How an attempt ended, for the log line and for signal receivers.
+class ReportThread(VitalThread):
+    """Makes the reports, so that a slow log handler, such as one that emails, delays no write."""
 
-    Attributes:
-        ending: None for a success.
-        error: The handler's exception, if it raised one.
-        duration: How long the handler took, in seconds.
-    """
+    def __init__(self, clean_up: Callable[[], None]) -> None:
+        super().__init__(self._serve, name="pgjobs-reports")
+        self._clean_up = clean_up
+        self._waiting = Queue[Callable[[], None] | None](_MAX_WAITING)
 
-    definition: JobDefinition
-    context: JobContext
-    ending: Ending | None
-    error: BaseException | None
-    duration: float
+    def submit(self, report: Callable[[], None]) -> None:
+        """Queue a report, or make it now if the thread isn't running."""
+        if self.is_alive():
+            self._waiting.put(report)
+        else:
+            report()
 
-    @property
-    def outcome(self) -> Outcome:
-        """The outcome of the attempt."""
-        return Outcome.COMPLETED if self.ending is None else self.ending.outcome
+    def stop(self, *, timeout: float) -> None:
+        """Make the remaining reports and stop. Give up after ``timeout`` seconds."""
+        run_aside(self._waiting.put, None)
+        self.join(timeout)
 
-    @property
-    def will_retry(self) -> bool:
-        """Whether there will be another attempt, unless the job is cancelled first."""
-        if self.ending is None or self.outcome is Outcome.CANCELLED:
-            return False
-        is_last = self.context.attempt >= self.context.max_attempts
-        return self.outcome in _REQUEUED or (self.ending.may_retry and not is_last)
-
-    @property
-    def is_death(self) -> bool:
-        """Whether the job is dead after this attempt."""
-        return self.outcome in FAILURES and not self.will_retry
-
-    @property
-    def is_expected(self) -> bool:
-        """Whether the handler chose this outcome or wasn't at fault, so it needs no attention."""
-        return self.outcome in _EXPECTED or (self.has_asked_to_retry and self.will_retry)
-
-    @property
-    def has_asked_to_retry(self) -> bool:
-        """Whether the handler raised Retry."""
-        # isinstance() would read the error's __class__, which the project can override.
-        return issubclass(type(self.error), Retry)
-
-
-def is_success_observed() -> bool:
-    """Return whether a success would reach a log handler, a signal receiver or Sentry."""
-    return bool(
-        signals.job_finished.receivers or logger.isEnabledFor(logging.INFO) or find_reporter()
-    )
+    def _serve(self) -> None:
+        while (report := self._waiting.get()) is not None:
+            report()
+            del report
+            if self._waiting.empty():
+                self._clean_up()
 
 
 def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContextManager[None]:
@@ -122,84 +94,80 @@ def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]
             stack.close()
 
 
-def report(end: AttemptEnd) -> None:
-    """Log how an attempt ended and send its signals."""
-    _log(end)
-    for signal, named in _signals(end):
-        send(signal, end.definition, **named)
+def prepare_report(
+    attempt: Attempt, outcome: AttemptOutcome, error: BaseException | None
+) -> Callable[[EndedJob], None] | None:
+    """Return what reports an attempt after the write, or None if nothing would receive that.
+
+    It runs with the caller's context variables, which hold Sentry's scope and a log's bindings.
+    """
+    reporter = find_reporter()
+    if not (reporter or isinstance(outcome, Ending) or logger.isEnabledFor(logging.INFO)):
+        return None
+    variables = copy_context()
+    if reporter:
+        with errors_logged(_SENTRY_FAILED):
+            variables = reporter.copy_scope(has_failed=outcome.outcome in FAILURES)
+    return lambda stored: variables.run(report, attempt, error, stored)
 
 
-async def areport(end: AttemptEnd) -> None:
-    """Like ``report``, in an event loop. Ignores cancellation: the outcome is already decided."""
-    _log(end)
-    for signal, named in _signals(end):
-        with suppress(asyncio.CancelledError):
-            await asend(signal, end.definition, **named)
-
-
-def _signals(end: AttemptEnd) -> list[tuple[Signal, dict[str, Any]]]:
-    """Return the signals that have receivers, with their arguments."""
-    found: list[tuple[Signal, dict[str, Any]]] = []
-    if not (signals.job_finished.receivers or signals.job_failed.receivers):
-        return found
-    named = {
-        "context": end.context,
-        "outcome": end.outcome,
-        "error": end.error,
-        "duration": end.duration,
-        "will_retry": end.will_retry,
+def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
+    """Log an attempt's one line, never with the arguments, and tell Sentry if the job is over."""
+    context, outcome, is_dead = attempt.context, stored.outcome, stored.status == JobStatus.DEAD
+    extra: dict[str, object] = {
+        "job_id": context.id,
+        "job_name": context.name,
+        "attempt": context.attempt,
+        "queue": context.queue,
+        "worker_id": context.worker_id,
+        "outcome": str(outcome),
     }
-    if signals.job_finished.receivers:
-        found.append((signals.job_finished, named))
-    if end.outcome in FAILURES and not end.is_expected and signals.job_failed.receivers:
-        found.append((signals.job_failed, named))
-    return found
-
-
-def _log(end: AttemptEnd) -> None:
-    """Log the attempt's one line, with a traceback after an error. Never logs the arguments."""
-    outcome = end.outcome
-    reported = _tell_sentry(end)
-    level = logging.INFO if end.is_expected else logging.ERROR if end.is_death else logging.WARNING
-    if not logger.isEnabledFor(level):
+    if was_interrupted(attempt, stored):
+        extra |= _tell_sentry(attempt, None, stored)
+        message = "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s"
+        log(logging.ERROR, message, context.id, context.name, extra=extra)
+        job, worker = attempt.job, WorkerId(context.worker_id)
+        lost = ReapedAttempt(
+            job.id, job.job_name, job.queue_name, worker, job.attempt, JobStatus.DEAD
+        )
+        send(signals.attempt_lost, None, attempt=lost)
         return
-    context = end.context
+    # isinstance() would read the error's __class__, which the project can override.
+    is_error = outcome in FAILURES and not issubclass(type(error), Retry)
     log(
-        level,
+        logging.ERROR if is_dead else logging.WARNING if is_error else logging.INFO,
         "job %s: id=%s name=%s attempt=%s/%s queue=%s tenant=%s duration_ms=%.1f worker=%s",
-        outcome.value,
+        str(outcome),
         context.id,
         context.name,
         context.attempt,
         context.max_attempts,
         context.queue,
         context.tenant_id,
-        end.duration * 1000,
+        (attempt.seconds or 0) * 1000,
         context.worker_id,
-        exc_info=None if end.is_expected or end.has_asked_to_retry else end.error,
-        extra={
-            "job_id": context.id,
-            "job_name": context.name,
-            "attempt": context.attempt,
-            "queue": context.queue,
-            "worker_id": context.worker_id,
-            "outcome": outcome.value,
-            **reported,
-        },
+        exc_info=error if is_error else None,
+        extra=extra | _tell_sentry(attempt, error, stored),
     )
 
 
-def _tell_sentry(end: AttemptEnd) -> dict[str, bool]:
-    """Report the end of an attempt to Sentry. Return the ``extra`` of its log line."""
-    if reporter := find_reporter():
+def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:
+    """Return whether a requeue has made a job dead, because its only attempt had started."""
+    return stored.status == JobStatus.DEAD and attempt.is_requeued
+
+
+def _tell_sentry(
+    attempt: Attempt, error: BaseException | None, stored: EndedJob
+) -> dict[str, bool]:
+    """Report a job that is over. Return the ``extra`` of its log line."""
+    if stored.status in FINAL and (reporter := find_reporter()):
+        job, is_dead = attempt.job, stored.status == JobStatus.DEAD
         with errors_logged(_SENTRY_FAILED):
-            reporter.note_end(
-                end.context,
-                end.error,
-                has_failed=end.outcome in FAILURES,
-                is_last=not end.will_retry,
-            )
-            return {IS_REPORTED: True} if end.is_death else {}
+            if is_dead and error is None:
+                cause = "it was interrupted" if attempt.is_requeued else "its last attempt failed"
+                reporter.note_loss(job.id, job.job_name, job.queue_name, cause)
+            reporter.note_end(attempt.context, error, is_dead=is_dead)
+            return {IS_REPORTED: True} if is_dead else {}
     return {}
 
 
@@ -214,48 +182,21 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
         signal.send_robust(sender, **named)
 
 
-def report_interrupted(attempt: Attempt, worker_id: WorkerId) -> None:
-    """Report a job with max_attempts=1 that was interrupted, and so is not requeued."""
-    job, status = attempt.job, JobStatus.DEAD
-    log(
-        logging.ERROR,
-        "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s",
-        job.id,
-        job.job_name,
-        extra=_capture_loss(attempt, "it was interrupted"),
-    )
-    lost = ReapedAttempt(job.id, job.job_name, job.queue_name, worker_id, job.attempt, status)
-    signals.attempt_lost.send_robust(None, attempt=lost)
-
-
-def report_abandoned(attempt: Attempt, ending: Ending) -> None:
-    """Report the death of a job whose handler is stuck, and so can't report it."""
-    job, cause = attempt.job, "its handler was abandoned"
-    if not (ending.may_retry and attempt.context.attempt < job.max_attempts):
-        extra = _capture_loss(attempt, cause)
-        log(logging.ERROR, "job dead: %s. id=%s name=%s", cause, job.id, job.job_name, extra=extra)
-
-
-def _capture_loss(attempt: Attempt, cause: str) -> dict[str, bool]:
-    with errors_logged(_SENTRY_FAILED):
-        return capture_loss(attempt.job.id, attempt.job.job_name, attempt.job.queue_name, cause)
-    return {}
-
-
-def cancel_lost(attempt: Attempt) -> None:
+def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
         run_aside(end_leftovers, attempt.running)
     if attempt.is_lost:
         return
-    attempt.is_lost = True
-    mark_cancelled(attempt.context)
+    mark_cancelled(attempt.context, reason)
     send(signals.lease_lost, Attempt, job_id=attempt.job.id, fence_token=attempt.job.fence_token)
 
 
 async def asend(signal: Signal, sender: object, **named: Any) -> None:
     """Like ``send``, but lets CancelledError through. Sync receivers run in a thread."""
+    if not signal.receivers:
+        return
     with errors_logged(_RAISED, but=(asyncio.CancelledError, GeneratorExit)):
         await signal.asend_robust(sender, **named)
 

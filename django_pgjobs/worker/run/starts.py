@@ -9,18 +9,17 @@ from typing import Final
 from django.db import Error, connections
 
 from ...definitions.attempts.persistence import retry_write
-from ...definitions.definition import JobDefinition
 from ...exceptions import JobInterrupted
 from ...store.finish import start_attempts
-from ..attempts import Attempt
+from ..attempts import Attempt, Phase
 
 #: Seconds before each try. The heartbeat may have locked a row for a moment.
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
-def needs_start(definition: JobDefinition, attempt: Attempt) -> bool:
-    """Return whether to record the start. A Celery task's acknowledgment does that itself."""
-    return attempt.job.max_attempts == 1 and not definition.runs_at_most_once
+def needs_start(attempt: Attempt) -> bool:
+    """Return whether the worker must record the start before it calls the handler."""
+    return attempt.job.max_attempts == 1 and not attempt.acknowledges_early
 
 
 def record_starts(attempts: Sequence[Attempt]) -> None:
@@ -51,5 +50,5 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
 def begin(attempts: Sequence[Attempt]) -> None:
     """Note that the handler is called next. Raises JobInterrupted if it is too late for that."""
     for attempt in attempts:
-        if not attempt.begin():
+        if not attempt.start(attempt.definition, Phase.RUNNING):
             raise JobInterrupted("The job was requeued before its handler was called.")

@@ -1,0 +1,57 @@
+"""How the attempts of a Celery task differ from those of a job."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+from ..definitions.attempts.context import JobContext, is_final_error
+from ..definitions.attempts.errors import class_path, fingerprint_of, message_of, traceback_of
+from ..definitions.attempts.lifecycle import Lifecycle
+from ..outcomes import Snooze
+from ..store.finish import Ending
+
+
+class Continuation(Snooze):
+    """A task's ``retry()``: records ``error``, but leaves the counting to Celery.
+
+    Args:
+        payload: The new arguments, encoded and encrypted as for an enqueue.
+        max_attempts: Replaces the job's own.
+    """
+
+    def __init__(
+        self, delay: timedelta, *, error: BaseException, payload: str, max_attempts: int
+    ) -> None:
+        super().__init__(delay)
+        self.error = error
+        self.payload = payload
+        self.max_attempts = max_attempts
+
+    def __reduce__(self) -> Any:
+        return Snooze, (self.delay,)
+
+
+class TaskLifecycle(Lifecycle):
+    """The lifecycle of a job that stands for a Celery task."""
+
+    is_external = True
+
+    def acknowledges_early(self, max_attempts: int | None) -> bool:
+        """A task without ``acks_late`` is declared with one attempt."""
+        return max_attempts == 1
+
+    def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
+        """Store a retry's message, and skip the hook for an error that Celery has dealt with."""
+        if type(error) is not Continuation:
+            return replace(ending, runs_hook=not is_final_error(context, error))
+        return replace(
+            ending,
+            error_class=class_path(error.error),
+            error_message=message_of(error.error),
+            traceback=traceback_of(error.error),
+            fingerprint=fingerprint_of(error.error),
+            payload=error.payload,
+            max_attempts=error.max_attempts,
+        )

@@ -1,0 +1,68 @@
+"""Lifecycle: all that a worker knows about steps, and about the tasks of other frameworks."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, ClassVar
+
+from ...outcomes import suspension_in
+from ...states import Outcome
+
+if TYPE_CHECKING:
+    from ...store.finish import Ending
+    from .context import JobContext
+
+
+class Lifecycle:
+    """What a kind of job adds to its attempts. This one adds the steps of an ordinary job."""
+
+    #: Another framework chooses the handler's pool, keeps the job's context from it, and has acted
+    #: on its result by the time it returns. A success then stands, even after a cancellation.
+    is_external: ClassVar[bool] = False
+
+    def acknowledges_early(self, max_attempts: int | None) -> bool:
+        """Return whether the handler records its own start, after which it never runs again.
+
+        ``max_attempts`` is the declared number. The job's row may allow more.
+        """
+        return False
+
+    def after_call(self, context: JobContext, error: BaseException | None) -> None:
+        """Called when the handler has returned or raised, before the middleware sees that."""
+        if context._journal is not None:
+            context._journal.settle(error)
+
+    async def aafter_call(self, context: JobContext, error: BaseException | None) -> None:
+        """Async version of ``after_call``."""
+        if context._journal is not None:
+            await context._journal.asettle(error)
+
+    def handled_error(self, context: JobContext) -> BaseException | None:
+        """Return the error that a returned Retry, Snooze or Cancel responds to, if any."""
+        return None if context._journal is None else context._journal.last_failure()
+
+    def check_success(self, context: JobContext) -> None:
+        """Raise if the attempt must not succeed, although the middleware has returned."""
+        if context._journal is not None:
+            context._journal.check_not_suspended()
+
+    def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
+        """Return the ending to record after ``error``."""
+        if (journal := context._journal) is None:
+            return ending
+        is_pause = ending.outcome is Outcome.SNOOZED and suspension_in(error) is not None
+        return replace(
+            ending,
+            is_suspension=is_pause and not journal.failed_steps,
+            successful_calls=journal.finished_steps,
+            retries_call=is_pause and journal.failed_steps > 0,
+        )
+
+    def is_shielded(self, context: JobContext) -> bool:
+        """Return whether a cancellation must wait for work to be recorded. Any thread may ask."""
+        return context._journal is not None and context._journal.is_in_step
+
+    def abort(self, context: JobContext) -> None:
+        """Cancel even such work. Called in its event loop."""
+        if context._journal is not None:
+            context._journal.abort()

@@ -1,0 +1,14 @@
+"""Run one attempt without a worker."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from django_pgjobs.worker.run.execution import Execution
+
+
+def run_attempt(attempt, registry, watch, **options):
+    """Run an attempt in this thread, and return its outcome without recording it."""
+    options.setdefault("grace", timedelta(seconds=10))
+    Execution(registry=registry, watch=watch, **options).run(attempt)
+    return attempt.outcome
