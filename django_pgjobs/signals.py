@@ -7,15 +7,15 @@ a thread when the handler runs in an event loop.
 ``job_started(sender, context)``
     An attempt is starting. ``sender`` is the job definition.
 ``job_finished(sender, context, outcome, error, duration, will_retry)``
-    The handler has returned or raised. ``outcome`` is an ``Outcome``, ``error`` is the exception
-    or None, and ``duration`` is in seconds. ``will_retry`` is True if another attempt follows.
-    In a process pool it is sent in the child process, like the other signals. If the child dies,
-    the worker sends it with ``ProcessDied`` or ``JobTimeout``.
+    An attempt has ended. ``outcome`` is an ``Outcome``, ``error`` is the exception or None, and
+    ``duration`` is in seconds. ``will_retry`` is True if another attempt follows. It is sent once,
+    where the handler runs. If the handler is abandoned or its process dies, another thread of the
+    worker sends it. It doesn't wait for the outcome to be written, so it can't know of a
+    cancellation in the last moment, a superseded job, or a circuit breaker that excuses a last
+    attempt. The log, the metrics and Sentry follow what is written.
 ``job_failed(sender, context, outcome, error, duration, will_retry)``
-    An attempt has failed or timed out. Use it for error reporting. It is sent in the same thread
-    as ``job_finished``, but not when the handler raises ``Retry`` and has attempts left.
-    ``will_retry`` is False if the job will be dead. It is always False after the last attempt,
-    even if that attempt is not counted because the job's circuit breaker is open.
+    An attempt has failed or timed out. Use it for error reporting. It follows ``job_finished``,
+    with the same arguments, but not when the handler raises ``Retry`` and has attempts left.
 ``attempt_lost(sender, attempt)``
     The maintenance process has closed the attempt of a dead worker, or a stopping worker has
     interrupted a job with ``max_attempts=1``. ``attempt`` has ``id``, ``job_name``,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
+from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from time import perf_counter
@@ -48,6 +49,7 @@ class Attempt:
         started_at: From ``perf_counter``. Without it, no signal is sent and nothing is reported.
         seconds: The handler's run time, once the outcome is decided.
         report: Reports the attempt, given what was recorded.
+        scope: The variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
         lock: Guards the phase, the outcome and the unsent signals.
     """
@@ -64,6 +66,7 @@ class Attempt:
     outcome: AttemptOutcome | None = None
     unsent_signals: Sequence[tuple[Signal, dict[str, Any]]] = ()
     report: Callable[[EndedJob], None] | None = None
+    scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
     lock: threading.Lock = field(default_factory=threading.Lock)
 

@@ -63,7 +63,7 @@ def test_a_hung_job_shows_its_stack_and_is_stopped_in_every_pool(processes, star
     wait_until(lambda: in_flight(processes) == 0, "the slots are free")
     for child in set(pids.values()) - {worker.pid}:
         wait_until(lambda child=child: not state_of(child), "the process is killed")
-    wait_until(lambda: worker.output().count("job cancelled:") == 4, "all but the thread end")
+    wait_until(lambda: worker.output().count("job cancelled:") == len(hung), "each is reported")
     assert "job failed" not in worker.output()
 
 

@@ -80,6 +80,12 @@ def chunked(jobs):
         one.end(ValueError(one.arguments["value"]))
 
 
+@job(name="chunk_hangs", chunk=5, max_attempts=1, encrypt=True, timeout=1)
+def chunk_hangs(jobs):
+    jobs[0].end(ValueError(os.environ["IBAN"]))
+    threading.Event().wait()
+
+
 @job(name="report", max_attempts=2)
 def report(context):
     if context.attempt == 1:

@@ -59,7 +59,8 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
 
     worker = processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
     processes.wait_until_empty()
-    assert worker.stop() == 0
+    worker.popen.terminate()
+    worker.wait()
     wait_until(
         lambda: sum("." in name for name, *_ in transactions(sent)) == 4 * len(POOLS),
         "the SDK has sent the transactions of all pools",
@@ -110,7 +111,8 @@ def test_local_variables_stay_off(processes, sent):
 
 @pytest.mark.thorough
 def test_a_crash_and_an_abandoned_handler_are_reported(processes, sent):
-    for name in ("crash", "hang"):
+    processes.environment["IBAN"] = IBAN
+    for name in (names := ["chunk_hangs", "crash", "hang"]):
         factories.pending_job(job_name=name, max_attempts=1)
 
     processes.worker(durations={"TIMEOUT_GRACE": 2, **LONG_LEASE})
@@ -118,7 +120,8 @@ def test_a_crash_and_an_abandoned_handler_are_reported(processes, sent):
     def reported():
         return sorted(filter(None, (one.get("tags", {}).get("job.name") for one in sent("event"))))
 
-    wait_until(lambda: reported() == ["crash", "hang"], "each death is one event")
+    wait_until(lambda: reported() == names, "each death is one event")
+    assert IBAN not in json.dumps([event.get("exception") for event in sent("event")])
 
 
 @pytest.mark.thorough

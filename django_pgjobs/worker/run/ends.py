@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from contextvars import Context
 from dataclasses import replace
 from time import monotonic, perf_counter, sleep
 from typing import Any, Final
@@ -56,13 +57,17 @@ def end(
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
-        if not decide_own(attempt):
+        if not _scope_of(attempt).run(decide_own, attempt):
             decide(attempt, outcome_of(attempt), error)
     if owing := [one for one in attempts if one.unsent_signals]:
         delay, within = (_RETURN_WITHIN, 0.0) if is_running else (0.0, _RECEIVE_WITHIN)
         run_aside(_send_later, owing, delay, within=within)
     submitted = [attempt.submit() for attempt in attempts]
     return any(submitted[:1])
+
+
+def _scope_of(attempt: Attempt) -> Context:
+    return Context() if attempt.scope is None else attempt.scope.copy()
 
 
 def decide_own(attempt: Attempt) -> bool:
@@ -190,6 +195,7 @@ def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
     deadline = monotonic() + delay
     while monotonic() < deadline and attempts[-1].unsent_signals:
         sleep(0.01)
-    send_signals(attempts)
+    for attempt in attempts:
+        _scope_of(attempt).run(send_signals, [attempt])
     # The receivers may have used the ORM.
     close_connections()

@@ -87,6 +87,8 @@ def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]
     with errors_logged(_SENTRY_FAILED):
         if reporter := find_reporter():
             stack.enter_context(reporter.attempt(contexts, is_private=is_private))
+    for one in attempt.together:
+        one.scope = copy_context()
     try:
         yield
     finally:
