@@ -147,7 +147,7 @@ def test_an_abandoned_handler_is_reported_once_even_if_it_returns(declare, worke
     ("attempts", "level", "outcome"), [(1, "ERROR", "lost"), (2, "INFO", "released")]
 )
 def test_a_shutdown_reports_what_it_interrupts(
-    declare, worker, heard, caplog, attempts, level, outcome
+    declare, worker, heard, caplog, *, attempts, level, outcome
 ):
     started = threading.Event()
 
