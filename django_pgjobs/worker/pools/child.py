@@ -55,6 +55,7 @@ from ..run.handler_call import sync_chain
 from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
 from ..run.sharing import share_nothing
+from ..run.slots import repair_slot, return_connections
 from ..run.snapshots import Snapshot, take_snapshot
 from ..startup import run_in_project
 from ..watchdog import resident_bytes, stack_of_thread
@@ -241,12 +242,14 @@ class Child:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
+            return_connections()
             threads = threading.enumerate()
             execution.run(attempt)
             faulthandler.cancel_dump_traceback_later()
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
+            repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
             outcome, memory = attempt.outcome or released(attempt), resident_bytes()
             self._send(Done(outcome, attempt.seconds, memory, exhausted.is_set(), has_leftovers))

@@ -36,6 +36,7 @@ from ..run.connection_cleanup import (
 )
 from ..run.origins import is_fenced
 from ..run.reporting import errors_logged, log_aside
+from ..run.slots import repair_slot, return_connections
 from ..watchdog import VitalThread, stack_of_thread
 
 #: With more abandoned threads than this, the worker has to restart. Each may hold connections.
@@ -166,11 +167,13 @@ class Lane(Executor):
         if not future.set_running_or_notify_cancel():
             return True
         self._current = None if attempt is None else (attempt, monotonic())
+        return_connections()
         try:
             settle = partial(future.set_result, function())
         except BaseException as error:
             settle = partial(future.set_exception, error)
         if attempt is not None:
+            repair_slot(attempt, has_ended=False)
             _hand_over(attempt, own)
         # Before the handler goes on, so that its ending can't make an idle thread look stuck.
         with self._replacing:

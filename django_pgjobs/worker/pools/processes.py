@@ -19,7 +19,7 @@ from ...definitions.registry import Registry
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..outages import pause_before_restart
-from ..run.deadlines import DeadlineWatch
+from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import released
 from ..run.ends import end
 from ..run.snapshots import Snapshot
@@ -29,6 +29,12 @@ from .process_runner import ProcessOptions, ProcessRunner
 #: Requeues a job for which no process could be started.
 _without_process: Final = partial(released, delay=timedelta(seconds=15))
 
+#: Seconds that a suspect waits for its turn: it would lose an attempt if the worker were killed.
+_SUSPECT_WAIT: Final = 0.25
+
+#: The range of its delay after that, in seconds. Jitter keeps suspects from returning together.
+_SUSPECT_DELAY: Final = (1.0, 10.0)
+
 #: Seconds to wait for idle processes to exit.
 _END_WITHIN: Final = 6.0
 
@@ -37,6 +43,7 @@ class ProcessPool:
     """Up to ``size`` child processes, each started when a job needs it. See ``Pool``.
 
     Each process has a thread in the worker that drives it through a ``ProcessRunner``.
+    Suspects run one at a time, because a container's memory limit kills all of its processes.
     """
 
     def __init__(
@@ -56,6 +63,8 @@ class ProcessPool:
         self._watch = watch
         self._random = random
         self._waiting: deque[Attempt] = deque()
+        self._suspects: deque[Attempt] = deque()
+        self._is_running_suspect = False
         self._changed = threading.Condition()
         self._runners: dict[ProcessRunner, threading.Thread] = {}
         # Runners without an attempt, and those of them whose process is ready for one.
@@ -77,17 +86,36 @@ class ProcessPool:
         """Run attempts in this order, as processes become free."""
         with self._changed:
             self._last_activity = monotonic()
-            self._waiting.extend(attempts)
+            self._waiting.extend(one for one in attempts if not one.is_suspect)
+            if suspects := [one for one in attempts if one.is_suspect]:
+                self._suspects.extend(suspects)
+                self._admit_suspect()
+                alarm = Alarm(lambda: self._postpone(suspects))
+                self._watch.add(monotonic() + _SUSPECT_WAIT, alarm)
             missing = len(self._waiting) - self._free
             for _ in range(min(missing, self.size - len(self._runners))):
                 self._add_runner()
             self._changed.notify(len(attempts))
 
+    def _admit_suspect(self) -> None:
+        is_taken = self._is_running_suspect or any(one.is_suspect for one in self._waiting)
+        if self._suspects and not is_taken:
+            self._waiting.append(self._suspects.popleft())
+
+    def _postpone(self, suspects: list[Attempt]) -> None:
+        with self._changed:
+            late = set(suspects).intersection(self._suspects)
+            self._suspects = deque(one for one in self._suspects if one not in late)
+        for attempt in late:
+            delay = timedelta(seconds=self._random.uniform(*_SUSPECT_DELAY))
+            end([attempt], partial(released, delay=delay))
+
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started, and notify the handlers."""
         with self._changed:
             self._is_draining = True
-            taken = list(self._waiting)
+            taken = [*self._waiting, *self._suspects]
+            self._suspects.clear()
             self._waiting.clear()
             self._changed.notify_all()
         for runner in list(self._runners):
@@ -163,6 +191,7 @@ class ProcessPool:
                 return None
             self._free -= 1
             self._last_activity = monotonic()
+            self._is_running_suspect |= self._waiting[0].is_suspect
             return self._waiting.popleft()
 
     def _run_attempt(self, runner: ProcessRunner, attempt: Attempt) -> None:
@@ -172,6 +201,10 @@ class ProcessPool:
             self._run_time.note(monotonic() - started)
         with self._changed:
             self._free += 1
+            if attempt.is_suspect:
+                self._is_running_suspect = False
+                # Without waking another runner, which would need a new process.
+                self._admit_suspect()
         end([attempt], _without_process)
         runner.let_child_report()
         runner.recycle_if_needed(attempt)

@@ -14,6 +14,7 @@ from ..attempts import Attempt
 from ..run.connection_cleanup import close_connections
 from ..run.handler_call import call
 from ..run.interrupts import Interrupt
+from ..run.slots import repair_slot, return_connections
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import cancel_noted_task, is_inside
 from ..watchdog import VitalThread, run_aside, stack_of_thread
@@ -155,7 +156,9 @@ class ThreadPool:
                 return
             self._running[ident] = attempt
             self._last_activity = monotonic()
+            return_connections()
             self._work(attempt)
+            repair_slot(attempt)
             with self._leaving:
                 del self._running[ident]
                 if ident in self._abandoned:

@@ -143,9 +143,14 @@ def close_connections() -> None:
     """Close this thread's connections, which rolls back any open transaction."""
     with errors_logged(_FAILED):
         for connection in connections.all(initialized_only=True):
-            if connection.connection is not None:
-                _close_if_spoiled(connection)
-            _drop(connection)
+            close_connection(connection)
+
+
+def close_connection(connection: BaseDatabaseWrapper) -> None:
+    """Close one connection, even in an atomic block."""
+    if connection.connection is not None:
+        _close_if_spoiled(connection)
+    _drop(connection)
 
 
 def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:

@@ -1,0 +1,94 @@
+"""Repair what a handler leaves behind in its slot, so that unrelated jobs don't fail."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import logging
+import os
+import threading
+from asyncio import _get_running_loop, _set_running_loop
+from typing import Any, Final
+
+from django.db.backends.signals import connection_created
+from django.dispatch import receiver
+
+from ...definitions.attempts.context import JobContext
+from ..attempts import Attempt
+from ..monkey_patches import has_green_threads
+from .connection_cleanup import QueryMonitor, close_connection, close_connections
+from .origins import Origin, origins
+from .programs import kill_programs
+from .reporting import errors_logged, log_aside
+
+#: The thread of each connection that is taken from one of Django's connection pools.
+_borrowers: Final[dict[Any, threading.Thread]] = {}
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_borrowers.clear)
+
+
+def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
+    """Check the thread in which a job's code has just run. Never raises."""
+    if _borrowers and (count := return_connections()):
+        message = (
+            "returned the connections of finished threads after a job: id=%s name=%s count=%s"
+        )
+        log_aside(logging.INFO, message, attempt.job.id, attempt.job.job_name, count)
+    # Green threads see each other's loops.
+    if (loop := _get_running_loop()) is None or has_green_threads():
+        return
+    with errors_logged("Could not suspend the event loop that a job has left running"):
+        # Playwright's sync API leaves one until stop(), and Django refuses queries under it.
+        _set_running_loop(None)
+        # The loop has hidden this thread's connections, and Django may have opened others.
+        close_connections()
+        return_connections(also_of=threading.current_thread())
+        if loop.get_task_factory() is None:
+            loop.set_task_factory(_resume_loop)
+            message = "suspended an event loop that a job has left running: id=%s name=%s"
+            log_aside(logging.WARNING, message, attempt.job.id, attempt.job.job_name)
+            if has_ended:
+                _kill_programs_of(loop, attempt)
+
+
+def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None:
+    """Kill a loop's programs unless they are shared, or each retry would leave another browser."""
+    # Without the fencing token, which would include the attempt's other programs.
+    owner = JobContext(id=attempt.job.id, name=attempt.job.job_name)
+    # They have no origin yet, because a greenlet doesn't inherit the context variables.
+    for one in gc.get_objects():
+        if issubclass(type(one), asyncio.SubprocessTransport) and vars(one).get("_loop") is loop:
+            origins[one.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
+    kill_programs(owner)
+
+
+def _resume_loop(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
+    """A task factory for a suspended loop, which a cached browser needs again for each call."""
+    if loop.is_running():
+        _set_running_loop(loop)
+    return asyncio.Task(coro, loop=loop, **options)
+
+
+def return_connections(also_of: threading.Thread | None = None) -> int:
+    """Return the connections of finished threads to their pool, which Django never does."""
+    if not _borrowers:
+        return 0
+    # In this order, so that a thread that starts meanwhile doesn't look finished.
+    borrowers, alive, count = _borrowers.copy(), set(threading.enumerate()) - {also_of}, 0
+    for connection, thread in borrowers.items():
+        is_ours = thread not in alive and _borrowers.pop(connection, None)
+        if is_ours and connection.connection and not connection.allow_thread_sharing:
+            with errors_logged("Could not return a connection to its pool"):
+                connection.inc_thread_sharing()
+                close_connection(connection)
+                count += 1
+    return count
+
+
+@receiver(connection_created)
+def _note_borrower(connection: Any, **kwargs: Any) -> None:
+    if QueryMonitor.is_started and getattr(connection, "pool", None):
+        if connection not in _borrowers:
+            # A single job can start more threads than the pool has connections.
+            return_connections()
+        _borrowers[connection] = threading.current_thread()
