@@ -15,14 +15,14 @@ from django.db.models import Model
 _VISIBLE: Final = """
     SELECT found.name::text, pg_namespace.nspname::text,
         array_position(current_schemas(false), pg_namespace.nspname)
-            - array_position(current_schemas(false), coalesce(%(own)s, current_schema())::name)
+            - array_position(current_schemas(false), coalesce(%s, current_schema())::name)
     FROM (
         SELECT relname AS name, relnamespace AS schema FROM pg_class
         UNION
         SELECT typname, typnamespace FROM pg_type
     ) AS found
     JOIN pg_namespace ON pg_namespace.oid = found.schema
-    WHERE found.name = ANY (%(names)s::name[])
+    WHERE found.name = ANY (%s::name[])
         AND pg_namespace.nspname = ANY (current_schemas(false))
     ORDER BY 1, 2
 """
@@ -91,7 +91,8 @@ def _find_visible(
 ) -> list[tuple[str, str, int]]:
     """Return name, schema, and how far that schema is behind ours in the search path."""
     with connection.cursor() as cursor:
-        cursor.execute(_VISIBLE, {"own": find_own_schema(connection), "names": list(names)})
+        # Not by name, which the execute wrapper of pgtrigger.ignore() doesn't support.
+        cursor.execute(_VISIBLE, [find_own_schema(connection), list(names)])
         return list(cursor.fetchall())
 
 

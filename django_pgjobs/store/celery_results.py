@@ -10,7 +10,7 @@ from datetime import timedelta
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.pq import TransactionStatus
 
-from .execute import Executor, execute, fetch_values, open_transaction, run
+from .execute import Executor, execute, execute_alone, fetch_values, open_transaction, run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,8 +65,7 @@ def locked_chord(
     with open_transaction(connection):
         if is_outermost:
             # At a stricter level, members that return together would fail to serialize.
-            with connection.cursor() as cursor:
-                cursor.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+            execute_alone(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
         lock_chord(connection, group_id, kept=kept)
         yield
 

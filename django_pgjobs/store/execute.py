@@ -18,6 +18,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..sql import read_all, statement
 from .connections.bounded import BoundedConnection
+from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import cursors_of
 from .connections.placeholders import NumberedCursor
 from .failures import noting_failure
@@ -60,7 +61,7 @@ def run(
         connection.idle_cursors[name] = kept
         return found
     with noting_failure(connection), cursor_of(connection) as cursor:
-        cursor.execute(statement(name), params)
+        _send(cursor, statement(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
 
@@ -77,7 +78,7 @@ def fetch_rows(
         TypeError: the columns are not the fields of ``row_type``.
     """
     with noting_failure(connection), cursor_of(connection) as cursor:
-        cursor.execute(statement(name), params)
+        _send(cursor, statement(name), params)
         names = tuple(column[0] for column in cursor.description)
         if names == _fields(row_type):
             return [row_type(*row) for row in cursor.fetchall()]
@@ -106,7 +107,22 @@ def fetch_value(connection: Executor, name: str, params: Mapping[str, Any]) -> A
 def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
     with noting_failure(connection), cursor_of(connection) as cursor:
-        cursor.execute(statement(name), params)
+        _send(cursor, statement(name), params)
+
+
+def execute_alone(connection: Executor, command: str) -> None:
+    """Execute a command without parameters. Some, like ``SET TRANSACTION``, must come first."""
+    with connection.cursor() as cursor:
+        _send(cursor, command, None)
+
+
+def _send(cursor: Any, text: str, params: Mapping[str, Any] | None) -> None:
+    wrapper = getattr(cursor, "db", None)
+    if wrapper is None or not wrapper.execute_wrappers:
+        cursor.execute(text, params)
+        return
+    with single_statements(wrapper, lambda sql: isinstance(sql, str) and text in sql):
+        cursor.execute(text, params)
 
 
 def cursor_of(connection: Executor) -> Any:

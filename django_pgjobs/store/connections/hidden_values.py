@@ -9,12 +9,15 @@ only their primary message is kept.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from typing import Any, Self
 
 import psycopg
+from django.apps import apps
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.postgresql.base import ServerBindingCursor
+
+from .execute_wrappers import as_text, single_statements
 
 
 class HideErrorDetails:
@@ -33,9 +36,30 @@ class DiscreetServerCursor(HideErrorDetails, ServerBindingCursor):
     """Django's cursor that binds on the server, for the ORM."""
 
 
-def bound_on_server(wrapper: BaseDatabaseWrapper) -> AbstractContextManager[None]:
-    """Bind the values of the ORM's queries on the server, within the block."""
-    return cursors_of(wrapper, DiscreetServerCursor)
+class _SharedCursor(DiscreetServerCursor):
+    """Binds the project's own queries, such as those of a signal receiver, on the client."""
+
+    connection: psycopg.Connection[Any]
+
+    def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
+        if _uses_our_models(query):
+            return super().execute(query, params, **options)
+        return super().execute(as_text(self.connection, query, params), **options)
+
+
+@contextmanager
+def bound_on_server(wrapper: BaseDatabaseWrapper) -> Iterator[None]:
+    """Bind the values of the ORM's queries of our models on the server, within the block."""
+    # A project that has chosen server-side binding gets it for its own queries too.
+    is_chosen = wrapper.settings_dict["OPTIONS"].get("server_side_binding") is True
+    factory = DiscreetServerCursor if is_chosen else _SharedCursor
+    with cursors_of(wrapper, factory), single_statements(wrapper, _uses_our_models):
+        yield
+
+
+def _uses_our_models(query: Any) -> bool:
+    models = apps.get_app_config("django_pgjobs").get_models()
+    return isinstance(query, str) and any(f' "{one._meta.db_table}"' in query for one in models)
 
 
 @contextmanager

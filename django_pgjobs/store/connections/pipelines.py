@@ -40,6 +40,8 @@ class PrefacedCursor(NumberedCursor):
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, except that it never begins a transaction."""
+        if not isinstance(params, Mapping):
+            return super().execute(query, params, **options)
         commands: list[Statement] = [(command, {}) for command in self.preface]
         self._last_rows = execute_pipelined(self.connection, [*commands, (query, params)])[-1]
         return self

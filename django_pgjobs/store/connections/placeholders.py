@@ -13,6 +13,7 @@ from typing import Any, Final, Self
 
 import psycopg
 
+from .execute_wrappers import as_text
 from .hidden_values import HideErrorDetails
 from .intervals import IntervalLoader
 
@@ -32,9 +33,11 @@ class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, with ``query`` a text and ``params`` a mapping."""
+        if not isinstance(params, Mapping):
+            # An execute wrapper is using this cursor for a statement of its own.
+            return super().execute(as_text(self.connection, query, params), **options)
         text, names = numbered(query)
-        values: Mapping[str, Any] = params
-        return super().execute(text, [values[name] for name in names], **options)
+        return super().execute(text, [params[name] for name in names], **options)
 
 
 def numbered(query: str) -> tuple[bytes, list[str]]:

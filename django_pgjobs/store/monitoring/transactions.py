@@ -15,7 +15,7 @@ from psycopg.pq import TransactionStatus
 
 from ..connections.bounded import BoundedConnection
 from ..connections.stateless import SET_SNAPSHOT, StatelessConnection
-from ..execute import Executor, open_transaction, run
+from ..execute import Executor, execute_alone, open_transaction, run
 from ..maintenance.upkeep import read_clock
 
 T = TypeVar("T")
@@ -34,11 +34,10 @@ def read_only(connection: Executor) -> Iterator[None]:
             yield
     else:
         with open_transaction(connection):
-            with connection.cursor() as cursor:
-                cursor.execute(SET_SNAPSHOT)
-                if isinstance(connection, BoundedConnection):
-                    # Its generic plans would lock every partition, whatever a query's time bounds.
-                    cursor.execute("SET LOCAL plan_cache_mode = force_custom_plan")
+            execute_alone(connection, SET_SNAPSHOT)
+            if isinstance(connection, BoundedConnection):
+                # Its generic plans would lock every partition, whatever a query's time bounds.
+                connection.execute("SET LOCAL plan_cache_mode = force_custom_plan")
             yield
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from psycopg import sql
 
-from ..execute import Executor, execute, fetch_rows, fetch_values
+from ..execute import Executor, execute, execute_alone, fetch_rows, fetch_values
 
 #: The prefix of the name of each move's prepared transaction.
 MOVE: Final = "pgjobs move"
@@ -117,26 +117,21 @@ def can_prepare(connection: Executor) -> bool:
 
 def lock_arrivals(connection: Executor) -> None:
     """Wait for any move that is writing to this shard, and block other moves until commit."""
-    _command(connection, "LOCK TABLE tenant_holds IN SHARE UPDATE EXCLUSIVE MODE")
+    execute_alone(connection, "LOCK TABLE tenant_holds IN SHARE UPDATE EXCLUSIVE MODE")
     # This commit must be durable, because the other shard deletes the jobs once it succeeds.
-    _command(connection, "SET LOCAL synchronous_commit = on")
+    execute_alone(connection, "SET LOCAL synchronous_commit = on")
 
 
 def disable_jit(connection: Executor) -> None:
     """Turn off JIT until commit. Compiling for all partitions takes seconds, with rows locked."""
-    _command(connection, "SET LOCAL jit = off")
+    execute_alone(connection, "SET LOCAL jit = off")
 
 
 def prepare(connection: Executor, name: str) -> None:
     """Prepare the open transaction for two-phase commit. Its locks survive even a crash."""
-    _command(connection, f"PREPARE TRANSACTION {sql.quote(name)}")
+    execute_alone(connection, f"PREPARE TRANSACTION {sql.quote(name)}")
 
 
 def decide(connection: Executor, name: str, *, commits: bool) -> None:
     """Commit a prepared transaction, or roll it back."""
-    _command(connection, f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {sql.quote(name)}")
-
-
-def _command(connection: Executor, text: str) -> None:
-    with connection.cursor() as cursor:
-        cursor.execute(text)
+    execute_alone(connection, f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {sql.quote(name)}")

@@ -1,0 +1,77 @@
+"""Coexist with execute wrappers that rewrite SQL, such as those of django-pghistory.
+
+They expect Django's default cursor, which binds on the client, and so accepts several statements
+in one text. Our statements bind on the server, which doesn't. Every wrapper still sees them and
+may edit them, but an edit that the server would reject is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg import ClientCursor
+
+#: Takes the SQL, its parameters, ``many`` and the context. A wrapper takes one of these first.
+Execute = Callable[..., Any]
+
+
+@contextmanager
+def single_statements(
+    connection: BaseDatabaseWrapper, is_ours: Callable[[Any], bool]
+) -> Iterator[None]:
+    """Keep wrappers from adding statements to the queries whose SQL ``is_ours`` accepts."""
+
+    def supervise(execute: Execute, sql: Any, *rest: Any) -> Any:
+        return (_with_checked_edits(execute) if is_ours(sql) else execute)(sql, *rest)
+
+    wrappers = connection.execute_wrappers
+    try:
+        wrappers.insert(0, supervise)
+        yield
+    finally:
+        wrappers[:] = [one for one in wrappers if one is not supervise]
+
+
+def _split(execute: partial[Any]) -> tuple[Execute, Execute]:
+    """Return the first wrapper of a chain and the rest. Django links them with ``partial``."""
+    # A wrapper that is itself a partial has been merged with that link.
+    *arguments, rest = execute.args
+    return partial(execute.func, *arguments, **execute.keywords), rest
+
+
+def _with_checked_edits(execute: Execute) -> Execute:
+    """Check each wrapper separately, so that the edits of the others are kept."""
+    if not isinstance(execute, partial):
+        return execute
+    wrapper, rest = _split(execute)
+    return partial(_call_checked, wrapper, _with_checked_edits(rest))
+
+
+def _call_checked(wrapper: Execute, execute: Execute, sql: Any, params: Any, *rest: Any) -> Any:
+    return wrapper(partial(_check_edit, (sql, params), execute), sql, params, *rest)
+
+
+def _check_edit(  # noqa: PLR0917 - Django sets the last five
+    given: tuple[Any, Any], execute: Execute, sql: Any, params: Any, many: bool, context: Any
+) -> Any:
+    """Execute what a wrapper has made of the ``given`` query, or else that query itself."""
+    given_sql, given_params = given
+    text = as_text(context["connection"].connection, sql)
+    before, found, after = text.partition(given_sql.strip("; \n"))
+    adds_statement = ";" in before or ";" in after.rstrip("; \n")
+    loses_names = isinstance(given_params, Mapping) and not isinstance(params, Mapping)
+    # A text without the given query is a separate statement of the wrapper's own.
+    if found and (adds_statement or loses_names):
+        text, params = given
+    return execute(text, params, many, context)
+
+
+def as_text(connection: Any, query: Any, params: Any = None) -> str:
+    """Return a query with its values written out, as Django's default cursor would send it."""
+    if params is None and isinstance(query, str):
+        return query
+    return ClientCursor(connection).mogrify(query, params)
