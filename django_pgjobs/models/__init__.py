@@ -17,9 +17,13 @@ from .audit import AuditEntry, BulkAct
 from .config import QueueConfig, Quota, TenantConfig
 from .gates import Breaker, JobBatch, Limit
 from .jobs import ActiveJob, CompletedJob, JobAttempt, JobHistory, JobQuerySet
+from .manager import exclude_from_cachalot
 from .schedules import CronSchedule
 from .steps import JobCursor
 from .workers import DatabaseState, JobWorker
+
+# Models are imported before the ready() of any app, which is when cachalot reads its settings.
+exclude_from_cachalot()
 
 __all__ = [
     "ActiveJob",
