@@ -34,8 +34,10 @@ class HandlerTransaction:
         is_outermost = not connections[alias].in_atomic_block
         with transaction.atomic(using=alias):
             if is_outermost:
-                # Registered first, because a hook that raises skips the hooks after it.
                 transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
+                # A hook that raises skips those after it, and django-cacheops has added one.
+                hooks = connections[alias].run_on_commit
+                hooks.insert(0, hooks.pop())
             yield
 
     def note_returned(self) -> None:
