@@ -30,7 +30,7 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -129,6 +129,9 @@ celery-suite: $(READY) ## run Celery's own integration tests against both worker
 
 celery-addons: $(READY) ## run Celery's add-ons and Flower on the transport; needs redis-server and Chromium
 	$(BIN)/python -m tests.celery.addons
+
+tour: $(READY) ## use the main features beside other Django packages; needs redis-server
+	$(BIN)/tox run -e tour
 
 celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a worker every second
 	$(BIN)/python -m tests.celery.kills
