@@ -116,3 +116,18 @@ def test_nothing_calls_the_functions_that_are_falsely_immutable():
     }
 
     assert users <= {"management/role_script.py"}
+
+
+def test_a_timeout_is_recognized_behind_a_profilers_own_error(tables):
+    wrapper = connections["default"]
+
+    def profile_like_silk(query):
+        try:
+            execute(wrapper, query)
+        finally:
+            execute(wrapper, f"EXPLAIN {query}")
+
+    slow = "SELECT pg_sleep(30)"
+    assert read_in_time(wrapper, lambda: profile_like_silk(slow), timeout="200ms") is None
+    with pytest.raises(InternalError):
+        read_in_time(wrapper, lambda: profile_like_silk("SELECT 1 / 0"), timeout="30s")

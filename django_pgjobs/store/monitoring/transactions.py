@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import Any, TypeVar, cast
 
 import psycopg
-from django.db import OperationalError, transaction
+from django.db import DatabaseError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
-from psycopg.errors import QueryCanceled
+from psycopg.errors import InFailedSqlTransaction, QueryCanceled
 from psycopg.pq import TransactionStatus
 
 from ..connections.bounded import BoundedConnection
@@ -66,10 +66,18 @@ def read_in_time(
             found = read()
             transaction.set_rollback(True, using=wrapper.alias)
             return found
-    except OperationalError as error:
-        if isinstance(error.__cause__, QueryCanceled):
+    except DatabaseError as error:
+        if _is_timeout(error):
             return None
         raise
+
+
+def _is_timeout(error: BaseException) -> bool:
+    cause = error.__cause__
+    # django-silk explains even a query that has failed, which raises a second error.
+    if isinstance(cause, InFailedSqlTransaction) and cause.__context__:
+        return _is_timeout(cause.__context__)
+    return isinstance(cause, QueryCanceled)
 
 
 def _is_in_transaction(connection: Executor) -> bool:
