@@ -132,6 +132,44 @@ def test_a_job_may_be_declared_while_another_app_gets_ready(run):
     assert run(SHOW, apps=apps, tasks=JOBS) == ["shop.tasks.send"]
 
 
+@pytest.mark.parametrize(
+    ("work", "expected"),
+    [("'ready'", "ready"), ("registry.get('shop.jobs.send').name", "shop.jobs.send")],
+)
+def test_jobs_are_imported_after_later_apps_unless_one_asks_for_a_job(run, work, expected):
+    apps = f"""
+        from django.apps import AppConfig
+        from django_pgjobs.definitions.registry import registry
+
+        class ShopConfig(AppConfig):
+            name = "shop"
+
+            def ready(self):
+                print({work})
+    """
+    settings = f"{SETTINGS}    INSTALLED_APPS.reverse()"
+
+    seen = run(
+        "import django; django.setup()", settings, apps=apps, jobs=f"{JOBS}    print('jobs')"
+    )
+
+    assert seen == (["ready", "jobs"] if expected == "ready" else ["jobs", expected])
+
+
+def test_a_job_can_be_sent_to_a_process_pool_executor(run):
+    program = """
+        from concurrent.futures import ProcessPoolExecutor
+        from multiprocessing import get_context
+        from shop.jobs import other, send
+
+        with ProcessPoolExecutor(1, get_context("spawn")) as executor:
+            print(executor.submit(send, 1).result(), executor.submit(other).result())
+    """
+    jobs = f"{JOBS}    def plain(): return 7\n    other = job(plain)"
+
+    assert run(program, jobs=jobs) == ["None", "7"]
+
+
 def test_an_import_needs_no_settings(run):
     program = """
         import os

@@ -22,6 +22,7 @@ from .arguments.signatures import (
     context_parameter_of,
     flatten,
     keywords_of,
+    read_signature,
 )
 from .attempts.lifecycle import Lifecycle
 from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
@@ -309,7 +310,7 @@ def _signature_of(definition: JobDefinition) -> tuple[inspect.Signature, str | N
     """Return the signature used to enqueue, and the name of the context parameter, if any."""
     if definition.chunk is not None:
         return signature_of_jobs(definition.name, definition.function, definition.schema), None
-    signature = inspect.signature(definition.function)
+    signature = read_signature(definition.function)
     context_parameter = context_parameter_of(signature)
     if context_parameter is not None:
         parameters = list(signature.parameters.values())[1:]
@@ -336,7 +337,7 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
 @cache
 def _validates_by_name(schema: Any) -> bool:
     """Return whether a model has this option of pydantic 2.11."""
-    return "by_name" in inspect.signature(schema.model_validate).parameters
+    return "by_name" in read_signature(schema.model_validate).parameters
 
 
 def _without_values(error: Exception) -> str:

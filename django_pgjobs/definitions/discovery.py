@@ -1,9 +1,9 @@
 """Autodiscovery: import the modules that declare jobs, so that all processes know the same ones.
 
-``jobs`` modules and ``PGJOBS["JOB_MODULES"]`` are imported at startup, and an error in them stops
-the process. The URLconf and ``tasks`` modules were not written for us. They may need every app to
-be ready, and a failed import can't always be repeated, so they are imported only after startup,
-when the registry is first asked for a job that it lacks, or for all of them.
+``jobs`` modules and ``PGJOBS["JOB_MODULES"]`` are imported at the end of startup, and an error in
+them stops the process. The URLconf and ``tasks`` modules were not written for us. They may need
+``apps.ready``, and a failed import can't always be repeated, so they are imported only after
+startup, when the registry is first asked for a job that it lacks, or for all of them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from django.apps import apps
+from django.apps import AppConfig, apps
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules, module_has_submodule
@@ -27,6 +27,32 @@ logger: Final = logging.getLogger("django_pgjobs")
 
 _DECLARATION: Final = re.compile(rb"django_pgjobs|\bcron\s*=")
 _CRON: Final = re.compile(rb"\bcron\s*=")
+
+#: The argument of a call of ``import_job_modules`` that is waiting for the last app.
+_postponed: Final[list[Iterable[str]]] = []
+
+
+def import_job_modules_last(config: AppConfig, job_modules: Iterable[str]) -> None:
+    """From the ``ready()`` of ``config``, import the job modules after that of every other app.
+
+    A later app may still change what they import: modeltranslation adds fields to the models,
+    which a ModelForm would miss. Django has no signal for the end of startup.
+    """
+    *_, last = apps.get_app_configs()
+    if last is config or apps.ready:
+        import_job_modules(job_modules)
+        return
+    ready = last.ready
+
+    def ready_and_import() -> None:
+        last.ready = ready  # type: ignore[method-assign]
+        ready()
+        _postponed.clear()
+        # Even after an early import, whose error an app may have caught.
+        import_job_modules(job_modules)
+
+    _postponed[:] = [job_modules]
+    last.ready = ready_and_import  # type: ignore[method-assign]
 
 
 def import_job_modules(job_modules: Iterable[str]) -> None:
@@ -48,9 +74,12 @@ def import_job_modules(job_modules: Iterable[str]) -> None:
 def import_other_modules(registry: Registry) -> list[FailedImport] | None:
     """Import the URLconf and each app's ``tasks`` module. Log and return the failures.
 
-    Returns None, and imports nothing, while Django is starting.
+    Returns None, and imports neither, while Django is starting.
     """
     if not apps.ready:
+        if _postponed:
+            # A later app's ready() is asking for a job.
+            import_job_modules(_postponed.pop())
         return None
     urlconf = getattr(settings, "ROOT_URLCONF", None)
     # The URLconf comes first, as in a web process: circular imports may work only in that order.

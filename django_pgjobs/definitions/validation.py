@@ -13,6 +13,7 @@ from ..exceptions import InvalidHandler
 from ..parsing import short_repr
 from .arguments.signatures import (
     context_parameter_of,
+    read_signature,
 )
 from .gates.breakers import guard_problems
 from .gates.limits import limit_problems
@@ -144,7 +145,7 @@ def _timeout_problems(definition: JobDefinition) -> list[str]:
         if (timeout := getattr(definition, option)) is not None
         and not (isinstance(timeout, timedelta) and timeout > timedelta(0))
     ]
-    signature = inspect.signature(definition.function)
+    signature = read_signature(definition.function)
     if definition.progress_timeout is not None and context_parameter_of(signature) is None:
         problems.append(
             "progress_timeout requires a handler that takes the context and calls "
@@ -233,7 +234,7 @@ def signature_of_jobs(
     The handler takes a list of jobs, so the schema defines their arguments. Without a schema, any
     keyword arguments are accepted.
     """
-    parameters = list(inspect.signature(function).parameters.values())
+    parameters = list(read_signature(function).parameters.values())
     if [one.kind for one in parameters] != [inspect.Parameter.POSITIONAL_OR_KEYWORD]:
         raise InvalidHandler(
             f"Invalid job {name!r}: with chunk, the handler must take one argument, the list of "
@@ -241,7 +242,7 @@ def signature_of_jobs(
         )
     # A schema that is not a class is reported with the other options.
     if isinstance(schema, type):
-        return inspect.signature(schema)
+        return read_signature(schema)
     anything = inspect.Parameter("arguments", inspect.Parameter.VAR_KEYWORD)
     return inspect.Signature([anything])
 

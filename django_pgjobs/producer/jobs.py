@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import update_wrapper
@@ -11,6 +12,7 @@ from typing import (
     Final,
     Generic,
     ParamSpec,
+    SupportsIndex,
     TypeVar,
     Unpack,
 )
@@ -143,6 +145,14 @@ class Job(JobRequest[P], Generic[P, R]):
 
     def __repr__(self) -> str:
         return f"<Job {self.name}>"
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
+        # Pickle by name, like the function whose name the job has taken.
+        name = self.definition.function.__qualname__
+        bound: object = sys.modules.get(self.__module__)
+        for part in name.split("."):
+            bound = getattr(bound, part, None)
+        return name if bound is self else super().__reduce_ex__(protocol)
 
     # Hidden from type checkers, which would accept any attribute.
     if not TYPE_CHECKING:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -12,6 +13,16 @@ _POSITIONAL: Final = (
     inspect.Parameter.POSITIONAL_ONLY,
     inspect.Parameter.POSITIONAL_OR_KEYWORD,
 )
+
+
+def read_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Like ``inspect.signature``, but allow annotations that only a type checker can resolve."""
+    options: dict[str, Any] = {}
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format  # noqa: PLC0415
+
+        options["annotation_format"] = Format.FORWARDREF
+    return inspect.signature(function, **options)
 
 
 def check_function(name: str, function: Callable[..., Any]) -> None:
@@ -25,7 +36,7 @@ def check_function(name: str, function: Callable[..., Any]) -> None:
         raise InvalidHandler(
             f"Invalid job {name!r}: a handler must not be a generator; its body would never run."
         )
-    first = next(iter(inspect.signature(function).parameters), None)
+    first = next(iter(read_signature(function).parameters), None)
     if first in {"self", "cls"} and _is_in_class(function):
         raise InvalidHandler(
             f"Invalid job {name!r}: a handler must not be a method, because the worker has no "
@@ -45,6 +56,7 @@ def context_parameter_of(signature: inspect.Signature) -> str | None:
     if first is None or first.kind not in _POSITIONAL:
         return None
     annotation = getattr(first.annotation, "__name__", first.annotation)
+    annotation = getattr(annotation, "__forward_arg__", annotation)
     # With postponed annotations this is a string, which may itself contain quotes.
     is_context = str(annotation).strip("'\"").rpartition(".")[2] == "JobContext"
     return first.name if is_context or first.name == "context" else None

@@ -29,6 +29,7 @@ from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
 from .old_workers import needs_guard
 from .payloads import decode_stored, encode_value
+from .signatures import read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
@@ -73,7 +74,7 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
     """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
     options = _options_of(_annotation_of(function, name))
     if not options:
-        parameter = inspect.signature(function).parameters.get(name)
+        parameter = read_signature(function).parameters.get(name)
         kind = type(parameter.default if parameter and current is None else current)
         options = _options_of(kind)
     if not options:
@@ -101,7 +102,7 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
 
 
 def _annotation_of(function: Callable[..., Any], name: str) -> Any:
-    parameters = inspect.signature(function).parameters
+    parameters = read_signature(function).parameters
     others = (one for one in parameters.values() if one.kind is one.VAR_KEYWORD)
     parameter = parameters.get(name) or next(others, None)
     if parameter is None:
