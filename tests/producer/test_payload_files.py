@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from io import StringIO
+from uuid import uuid4
 
 import pytest
 import time_machine
@@ -400,6 +402,48 @@ def test_the_sweep_deletes_only_old_files_of_ours_that_no_job_has(take, files, m
     assert sweep(after=timedelta(hours=23)) == {"used": 0, "unused": 0}
     assert sweep("--dry-run") == sweep() == {"used": 5, "unused": 2}
     assert files() == kept
+
+
+def test_the_sweep_of_a_copy_keeps_the_files_of_the_original(jobs_alias, settings, files, capsys):
+    change(settings, PAYLOAD_STORAGE="jobs", MAX_PAYLOAD_BYTES=1000)
+    echo.prepare(LARGE)
+    originals = files()
+    change(settings, DATABASE="default")
+    echo.prepare(LARGE)
+
+    assert sweep() == {"used": 0, "unused": 1}
+    assert files() == originals
+    assert "--all-files" in capsys.readouterr().err
+
+
+def test_a_file_of_an_earlier_release_is_read_and_swept_only_on_request(take, files):
+    job = take.enqueue(text=LARGE)
+    (file,) = files()
+    assert re.fullmatch("[0-9a-f]{32}", file.stem)
+    old = file.rename(file.with_stem(uuid4().hex))
+    payload = json.dumps(ActiveJob.objects.get().payload).replace(file.stem, old.stem)
+    connections["default"].cursor().execute("UPDATE jobs_active SET payload = %s", [payload])
+
+    assert sweep("--all-files") == {"used": 1, "unused": 0}
+    assert [run.arguments for run in run_jobs()] == [{"text": LARGE}]
+    purge(None, [job.id])
+    assert (sweep()["unused"], files()) == (0, [old])
+    assert (sweep("--all-files")["unused"], files()) == (1, [])
+
+
+def test_preparing_a_large_job_needs_no_server_even_in_an_event_loop(settings, monkeypatch):
+    memory = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
+    settings.STORAGES = {**settings.STORAGES, "jobs": memory}
+
+    async def prepare():
+        return echo.prepare(LARGE)
+
+    with monkeypatch.context() as patch:
+        patch.setitem(connections["default"].settings_dict, "PORT", free_port())
+        prepared = asyncio.run(prepare())
+    enqueue_many([prepared])
+
+    assert_enqueued(echo, LARGE)
 
 
 def test_a_failure_hook_keeps_the_file_of_the_failed_job(declare):

@@ -14,7 +14,7 @@ from typing import Final
 from django.db import Error, connections
 
 from ...conf import get_shards
-from ...definitions.arguments.files import delete_files, list_files
+from ...definitions.arguments.files import delete_files, list_files, select_own
 from ...exceptions import OperationError, StorageUnavailable
 from ...models import ActiveJob
 from ...store.administer import list_payload_files
@@ -33,16 +33,23 @@ _PASSES: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """How many of the files written before yesterday are still used by a job, and how many not."""
+    """Counts of the files that were written before yesterday.
+
+    Attributes:
+        used: a job refers to them.
+        unused: no job does, so they are deleted.
+        foreign: none of our jobs does, but they may be another installation's.
+    """
 
     used: int
     unused: int
+    foreign: int = 0
 
 
-def sweep(*, dry_run: bool = False) -> Sweep:
-    """Delete the files written before yesterday that no job in any of ``DATABASES`` refers to.
+def sweep(*, dry_run: bool = False, all_files: bool = False) -> Sweep:
+    """Delete our files from before yesterday that no job in any of ``DATABASES`` refers to.
 
-    With ``dry_run``, only count them.
+    With ``dry_run``, only count them. With ``all_files``, treat every file as ours.
 
     Raises:
         OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
@@ -54,13 +61,14 @@ def sweep(*, dry_run: bool = False) -> Sweep:
             if unused:
                 note_progress(f"Reading the jobs in {alias}")
                 unused.difference_update(_files_in(alias))
+        own = unused if all_files else select_own(unused)
         if not dry_run:
-            for done, name in enumerate(unused, 1):
+            for done, name in enumerate(own, 1):
                 delete_files([name])
-                note_progress("Files deleted", done, len(unused))
+                note_progress("Files deleted", done, len(own))
     except StorageUnavailable as error:
         raise OperationError(str(error)) from error
-    return Sweep(used=len(old) - len(unused), unused=len(unused))
+    return Sweep(used=len(old) - len(unused), unused=len(own), foreign=len(unused - own))
 
 
 def _files_in(alias: str) -> Iterator[str]:

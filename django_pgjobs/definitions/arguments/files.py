@@ -5,7 +5,8 @@ The payload holds a reference such as ``{"$file": ["pgjobs/2026-12-01/9f3c….js
 have contained, so an encrypted argument stays encrypted.
 
 A file is written before its job and never modified. No row or database owns it: copying a payload
-copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs.
+copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs. Its name starts
+with the id of the installation that wrote it, because several may share a storage.
 """
 
 from __future__ import annotations
@@ -13,17 +14,20 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, date, datetime
 from hashlib import sha256
+from secrets import token_hex
 from typing import Any, Final, NamedTuple
-from uuid import uuid4
 
+import psycopg
+from django.core.exceptions import ImproperlyConfigured
 from django.core.files.base import ContentFile
 from django.core.files.storage import Storage, storages
 
-from ...conf import get_settings
+from ...conf import get_settings, get_shards
 from ...exceptions import PayloadTooLarge, StorageUnavailable, UndecodablePayload
+from ...store.installation import installation_id
 from ..definition import JobDefinition
 from .payloads import encode
 
@@ -131,6 +135,12 @@ def list_files(*, before: date) -> set[str]:
     return set(filter(_NAME.fullmatch, names))
 
 
+def select_own(names: Iterable[str]) -> set[str]:
+    """Return the files that this installation is known to have written."""
+    ids = tuple(_installation_ids())
+    return {name for name in names if name.rpartition("/")[2].startswith(ids)}
+
+
 def delete_files(names: Iterable[str]) -> None:
     """Delete files, ignoring those that do not exist."""
     for name in names:
@@ -151,7 +161,7 @@ def _read_at_claim(definition: JobDefinition | None) -> set[str]:
 
 def _write(value: Any) -> PayloadFile:
     content = encode(value).encode()
-    name = f"{_FOLDER}/{datetime.now(UTC).date()}/{uuid4().hex}.json"
+    name = f"{_FOLDER}/{datetime.now(UTC).date()}/{_new_stem()}.json"
     with _storage(f"write {name}") as storage:
         saved = storage.save(name, ContentFile(content))
     if saved != name:
@@ -160,6 +170,18 @@ def _write(value: Any) -> PayloadFile:
             "rename files."
         )
     return PayloadFile(name, len(content), sha256(content).hexdigest())
+
+
+def _new_stem() -> str:
+    # Earlier releases read only names of 32 hexadecimal digits.
+    return (next(_installation_ids(), "") + token_hex(16))[:32]
+
+
+def _installation_ids() -> Iterator[str]:
+    for alias in get_shards():
+        # Without an id, a file is merely kept for too long.
+        with suppress(psycopg.Error, ImproperlyConfigured):
+            yield installation_id(alias)
 
 
 def _read(file: PayloadFile) -> bytes | None:

@@ -15,16 +15,28 @@ class Command(DatabaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--dry-run", action="store_true", help="Only count the files.")
+        parser.add_argument(
+            "--all-files",
+            action="store_true",
+            help="Also delete files that may be another installation's. Never use this on a "
+            "shared storage.",
+        )
         add_no_input_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if not options["dry_run"] and self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
-                unused = sweep(dry_run=True).unused
+                unused = sweep(dry_run=True, all_files=options["all_files"]).unused
             if unused:
                 self.ask(f"Permanently delete the files that no job uses ({unused:,})?")
         with showing_progress(self.stderr, "Run the command again for the rest."):
-            done = sweep(dry_run=options["dry_run"])
+            done = sweep(dry_run=options["dry_run"], all_files=options["all_files"])
         verb = "would delete" if options["dry_run"] else "deleted"
         lines = [f"files from before yesterday in use: {done.used}", f"{verb}: {done.unused}"]
-        self.write(done, lines, options)
+        self.write({"used": done.used, "unused": done.unused}, lines, options)
+        if done.foreign:
+            self.warn(
+                f"Files that another installation may need were kept ({done.foreign:,}). They "
+                "were written for another database or address, or before version 0.4. If nothing "
+                "else uses this storage, delete them with --all-files."
+            )
