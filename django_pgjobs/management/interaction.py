@@ -16,6 +16,7 @@ from django.core.management.base import CommandError, OutputWrapper
 
 from ..administration.access.system_actors import SystemActor
 from ..terminal import progress_listener
+from .standard_input import BYTE_ORDER_MARK
 
 _BAR_WIDTH: Final = 20
 
@@ -36,7 +37,7 @@ def ask_to_confirm(question: str) -> None:
     except KeyboardInterrupt as interrupt:
         interrupt.add_note("Nothing was changed.")
         raise
-    if answer.strip().lower() not in {"yes", "y"}:
+    if answer.lstrip(BYTE_ORDER_MARK).strip().lower() not in {"yes", "y"}:
         raise CommandError("Not confirmed. Nothing was changed.")
 
 

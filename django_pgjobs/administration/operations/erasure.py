@@ -163,6 +163,17 @@ def count(*persons: Person) -> int:
     return len({*jobs, *find_erasable_hooks(jobs)}) + len(search.find(CronSchedule))
 
 
+def find_unmatched(persons: list[Person]) -> list[Person]:
+    """Return the persons who have no job or schedule on this shard. Raises like ``count``."""
+    require_all_rows()
+    for model in (ActiveJob, CronSchedule, CompletedJob):
+        # Scan the table once, and only its matches for each person.
+        if persons and (ids := Search(tuple(persons), None).find(model)):
+            for part in batched(ids, BATCH):
+                persons = [one for one in persons if not Search((one,), None).find(model, part)]
+    return persons
+
+
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
     """Cancel jobs and their ``on_failure`` jobs. Return those to erase now, and those running."""
     found: set[JobId] = set()

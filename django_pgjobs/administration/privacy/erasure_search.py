@@ -103,11 +103,12 @@ class Search:
         texts |= {json.dumps(text)[1:-1] for text in texts if '"' in text}
         return texts | {encode(text)[1:-1] for text in texts}
 
-    def find(self, model: type[Any]) -> list[Any]:
-        """Return the sorted ids of all rows that contain the person's data."""
+    def find(self, model: type[Any], among: list[Any] | None = None) -> list[Any]:
+        """Return the sorted ids of the rows with the person's data, optionally ``among`` some."""
         found: set[Any] = set()
+        table = model.objects.all() if among is None else model.objects.filter(pk__in=among)
         with bound_on_server(get_connection()):
-            for rows in _windows(within(model.objects.order_by("pk"), self.tenants)):
+            for rows in _windows(within(table.order_by("pk"), self.tenants)):
                 found.update(rows.filter(self._conditions(model)).values_list("pk", flat=True))
                 found.update(self._find_arguments(rows))
                 if self.arguments or self.texts:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import sys
 from argparse import ArgumentParser
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,6 +23,7 @@ from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
 from ..shard_command import DatabaseCommand
+from ..standard_input import read_lines
 
 _PAIR: Final = re.compile(r"([\w-]+)=(.*)", re.DOTALL)
 
@@ -86,12 +86,11 @@ def _expand(item: Any) -> list[Any]:
     """Replace ``-`` with standard input: a JSON object, or one ``name=value`` per line."""
     if item != "-":
         return [item]
-    if sys.stdin.isatty():
-        sys.stderr.write("Arguments, one NAME=VALUE per line. End with Ctrl-D:\n")
-    text = sys.stdin.read()
+    lines = read_lines("Arguments, one NAME=VALUE per line. End with Ctrl-D:")
+    text = "\n".join(lines)
     if not text.strip():
         raise CommandError("Standard input has no arguments.")
-    return [text] if text.lstrip().startswith("{") else list(filter(str.strip, text.splitlines()))
+    return [text] if text.lstrip().startswith("{") else list(filter(str.strip, lines))
 
 
 def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:

@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 import re
-import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from itertools import takewhile
 from typing import Any, Final
 
 from django.core.management.base import CommandError
+from django.db import DatabaseError
 
-from ...administration.operations.erasure import Erasure, Person, count, erase
+from ...administration.operations.erasure import Erasure, Person, count, erase, find_unmatched
 from ...definitions.registry import registry
-from ...exceptions import OperationError
+from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
 from ...parsing import parse_list
+from ...shards import on_shard
 from ...suggestions import nearest
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
-from ..shard_command import ShardCommand
+from ..shard_command import ShardCommand, chosen_shards
+from ..standard_input import read_lines
 
 #: An id or an email address, unlike the parts of a name or a postal address.
 _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
@@ -63,26 +64,35 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        texts = [one for text in options["text"] for one in self._read_texts(text)]
+        listed = _read_list() if "-" in options["text"] else {}
         arguments = [pair for given in options["argument"] for pair in given.items()]
         persons = [
             *(Person(tag=tag) for tag in options["tag"]),
             *(Person(arguments={name: value}) for name, value in arguments),
-            *(Person(text=text) for text in texts),
+            *(Person(text=text.strip()) for text in options["text"] if text != "-"),
+            *listed.values(),
         ]
         with showing_progress(self.stderr, "Nothing was changed."):
             for doubt in _find_misspellings(persons):
                 self.warn(doubt)
+            # A single person gets the warning that nothing matched.
+            if listed and len(persons) > 1:
+                self._report_unmatched(listed, chosen_shards(options))
             return options | {"persons": _split_lists(persons or [Person()])}
 
-    def _read_texts(self, text: str) -> list[str]:
-        if text != "-":
-            return [text.strip()]
-        lines: Iterator[str] = map(str.strip, iter(sys.stdin.readline, ""))
-        if sys.stdin.isatty():
-            self.stderr.write("Texts to erase, one per line. End with an empty line:", str)
-            lines = takewhile(bool, lines)
-        return list(filter(None, lines)) or [""]
+    def _report_unmatched(self, listed: dict[int, Person], aliases: list[str]) -> None:
+        """Name the lines by their numbers, which keeps personal data out of logs."""
+        unmatched = list(listed.values())
+        for alias in aliases:
+            try:
+                with on_shard(alias):
+                    unmatched = find_unmatched(unmatched)
+            except (DatabaseError, OperationError, ShardUnavailable):
+                # The erasure reports this, after it has done what it can.
+                return
+        texts = {person.text for person in unmatched}
+        if numbers := [str(number) for number, one in listed.items() if one.text in texts]:
+            self.warn(f"These lines of the input match no job or schedule: {', '.join(numbers)}.")
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
@@ -122,6 +132,21 @@ class Command(ShardCommand):
                 f"These jobs were not erased: {ids}. Each is running and was asked to stop, or is "
                 "locked by another transaction and may still run. Run this command again."
             )
+
+
+def _read_list() -> dict[int, Person]:
+    """Return the persons on standard input, by line number."""
+    prompt = "Texts to erase, one per line. End with an empty line:"
+    persons = {}
+    for number, line in enumerate(read_lines(prompt, until_empty_line=True), 1):
+        try:
+            if text := line.strip():
+                persons[number] = Person(text=text)
+        except OperationError as error:
+            raise CommandError(f"Line {number}: {error}") from None
+    if not persons:
+        raise CommandError("Standard input has no text to erase.")
+    return persons
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
