@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from functools import partial
 from types import ModuleType
@@ -94,12 +95,30 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
             wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
         return
+    unapplied = {(one.app_label, one.name) for one, backwards in plan if backwards}
+    if ("django_pgjobs", "0001_initial") in unapplied:
+        _warn_of_unfinished_jobs(using)
     is_forwards = any(not backwards for _, backwards in plan)
     if is_forwards and (clashes := find_clashing_models(using, created_names())):
         raise clash_error(clashes)
     module, _ = MigrationLoader.migrations_module("django_pgjobs")
     if module is None:
         make_tables(connections[using])
+
+
+def _warn_of_unfinished_jobs(alias: str) -> None:
+    # These need the app registry.
+    from .migrations._names import find_own_schema  # noqa: PLC0415
+    from .models import ActiveJob  # noqa: PLC0415
+
+    connection = connections[alias]
+    if connection.vendor != "postgresql" or find_own_schema(connection) is None:
+        return
+    if count := ActiveJob.objects.using(alias).count():
+        sys.stderr.write(
+            f"Warning: unapplying django_pgjobs drops the unfinished jobs in database {alias!r} "
+            f"({count:,}). They will never run.\n"
+        )
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:

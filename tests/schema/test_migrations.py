@@ -68,6 +68,18 @@ def test_reversing_leaves_nothing_and_reapplying_gives_the_same_schema(transacti
 
 
 @pytest.mark.slow
+def test_uninstalling_warns_of_unfinished_jobs(transactional_db, alias, capsys):
+    migrate(alias)
+    with psycopg.connect(address_of(alias)) as connection:
+        connection.execute("SELECT pgjobs_enqueue('pay', '{}') FROM generate_series(1, 5)")
+    assert not capsys.readouterr().err
+
+    migrate(alias, "zero")
+
+    assert "'other' (5)" in capsys.readouterr().err
+
+
+@pytest.mark.slow
 def test_a_database_for_tests_can_be_made_without_migrations(transactional_db, alias, settings):
     migrate(alias)
     made = relations(address_of(alias))
