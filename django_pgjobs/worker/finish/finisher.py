@@ -124,11 +124,10 @@ class Finisher(ServiceThread):
         An outcome that is still unrecorded by then, for example because its row stays locked, is
         lost. That job runs again when its lease expires.
         """
-        deadline = monotonic() + timeout
         self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
-        self._reports.stop(timeout=max(0.0, deadline - monotonic()))
+        self._reports.stop(timeout=timeout)
 
     def _step(self) -> None:
         """Write the gathered outcomes. After a transient error, the next step retries."""

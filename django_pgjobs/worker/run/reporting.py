@@ -50,6 +50,7 @@ class ReportThread(VitalThread):
     def __init__(self, clean_up: Callable[[], None]) -> None:
         super().__init__(self._serve, name="pgjobs-reports")
         self._clean_up = clean_up
+        self._made = 0
         self._waiting = Queue[Callable[[], None] | None](_MAX_WAITING)
 
     def submit(self, report: Callable[[], None]) -> None:
@@ -60,14 +61,18 @@ class ReportThread(VitalThread):
             report()
 
     def stop(self, *, timeout: float) -> None:
-        """Make the remaining reports and stop. Give up after ``timeout`` seconds."""
+        """Make the remaining reports and stop. Give up if one takes ``timeout`` seconds."""
         run_aside(self._waiting.put, None)
-        self.join(timeout)
+        seen = None
+        while self.is_alive() and seen != self._made:
+            seen = self._made
+            self.join(timeout)
 
     def _serve(self) -> None:
         while (report := self._waiting.get()) is not None:
             report()
             del report
+            self._made += 1
             if self._waiting.empty():
                 self._clean_up()
 
