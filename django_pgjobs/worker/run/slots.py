@@ -76,7 +76,7 @@ def return_connections(also_of: threading.Thread | None = None) -> int:
     # In this order, so that a thread that starts meanwhile doesn't look finished.
     borrowers, alive, count = _borrowers.copy(), set(threading.enumerate()) - {also_of}, 0
     for connection, thread in borrowers.items():
-        is_ours = thread not in alive and _borrowers.pop(connection, None)
+        is_ours = thread not in alive and _borrowers.pop(connection, None) is not None
         if is_ours and connection.connection and not connection.allow_thread_sharing:
             with errors_logged("Could not return a connection to its pool"):
                 connection.inc_thread_sharing()
