@@ -1,4 +1,4 @@
-"""Signal receivers that keep the queue working after ``loaddata``.
+"""Signal receivers that keep the queue working after ``loaddata``, and ``flush`` fast in tests.
 
 Django resets only the sequences of auto fields. Job ids come from a sequence that several tables
 share, and fencing tokens and group positions have sequences of their own.
@@ -9,13 +9,16 @@ from __future__ import annotations
 import warnings
 from typing import Any
 
+from django.apps import AppConfig
+from django.core.management.color import Style
 from django.db import DatabaseError, connections
-from django.db.models.signals import post_save, pre_save
+from django.db.models.signals import post_migrate, post_save, pre_save
 from django.dispatch import receiver
 
 from .conf import MAX_SHARDS, get_shards
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
+from .store.maintenance.flush import list_unwritten_tables
 from .store.maintenance.sequences import advance_sequence
 from .store.shards.ids import FIRST_ID, advance_fence
 
@@ -75,3 +78,27 @@ def replace_declared_schedule(
             name=instance.name, tenant_id=instance.tenant_id
         )
         same.exclude(pk=instance.pk).exclude(owner="").delete()
+
+
+@receiver(post_migrate)
+def speed_up_test_flushes(*, sender: AppConfig, using: str, **kwargs: Any) -> None:
+    """In a test run, leave our unused tables out of the flush after each ``TransactionTestCase``.
+
+    TRUNCATE creates new files for a table and its indexes even if it is empty. Overriding the
+    command instead would hide the ``flush`` of a later app.
+    """
+    # Not needed at startup.
+    from .celery.connections import is_test_run  # noqa: PLC0415
+
+    if sender.label != "django_pgjobs" or not is_test_run() or using not in get_shards():
+        return
+    ops = connections[using].ops
+    ours = {model._meta.db_table for model in sender.get_models()}
+
+    def sql_flush(style: Style, tables: list[str], **options: Any) -> list[str]:
+        if is_test_run() and not options.get("reset_sequences"):
+            unwritten = list_unwritten_tables(ops.connection, list(ours.intersection(tables)))
+            tables = [table for table in tables if table not in unwritten]
+        return type(ops).sql_flush(ops, style, tables, **options)
+
+    vars(ops).setdefault("sql_flush", sql_flush)
