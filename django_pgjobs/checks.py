@@ -145,6 +145,25 @@ def check_driver(**kwargs: Any) -> list[CheckMessage]:
 
 
 @register()
+def check_backups(**kwargs: Any) -> list[CheckMessage]:
+    """Warn the users of django-dbbackup before they need a restore."""
+    if not apps.is_installed("dbbackup"):
+        return []
+    return [
+        Warning(
+            "django-dbbackup's dbrestore fails on a database that already has the job tables, "
+            "because pg_restore --clean can't drop the primary keys of their partitions. The "
+            "backups themselves are complete.",
+            hint="Restore into an empty database, or run this just before dbrestore: "
+            '"ALTER TABLE jobs_completed DROP CONSTRAINT jobs_completed_pkey; '
+            'ALTER TABLE job_attempts DROP CONSTRAINT job_attempts_pkey;". The restore creates '
+            "them again. Add that to your runbook, and 'pgjobs.W012' to SILENCED_SYSTEM_CHECKS.",
+            id="pgjobs.W012",
+        )
+    ]
+
+
+@register()
 def check_encryption(**kwargs: Any) -> list[CheckMessage]:
     """Warn if ``ENCRYPT`` is on without a key. Not an error: a build step may lack the secrets."""
     if not (_lacks_keys() and get_settings().encrypt):

@@ -9,6 +9,7 @@ from django.db import connections
 
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
+from tests.docs.blocks import DOCS, blocks_of
 
 OURS = "django_pgjobs.routers.PgJobsRouter"
 
@@ -158,6 +159,18 @@ def warnings_of(check_id, *, deploy=False):
     messages = [one for one in run_checks(include_deployment_checks=deploy) if one.id == check_id]
     assert not any(message.is_serious() for message in messages)
     return [message.msg for message in messages]
+
+
+def test_django_dbbackup_gets_a_warning_with_the_documented_step(tmp_path, monkeypatch, settings):
+    assert warnings_of("pgjobs.W012") == []
+    (tmp_path / "dbbackup").mkdir()
+    monkeypatch.syspath_prepend(tmp_path)
+    settings.INSTALLED_APPS = [*settings.INSTALLED_APPS, "dbbackup"]
+
+    (hint,) = [one.hint for one in run_checks() if one.id == "pgjobs.W012"]
+
+    blocks = blocks_of(DOCS / "operate/databases.md")
+    assert hint.split('"')[1].split() in [block.code.split() for block in blocks]
 
 
 def test_psycopg2_beside_psycopg_3_is_a_warning(tmp_path, monkeypatch):

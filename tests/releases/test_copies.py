@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 
 import psycopg
 import pytest
 
+from tests.docs.blocks import DOCS, blocks_of
 from tests.fix_workers import wait_until
 from tests.releases.sites import new_site
 from tools.postgres import PostgresServer
@@ -65,6 +67,39 @@ def test_a_dump_of_the_data_alone_keeps_the_order_of_groups(site, copy):
     copy.restore(site.client("pg_dump", "--data-only"))
 
     copy.finish(ids)
+
+
+def contents(site):
+    # A restore flattens the nested ANDs of a check constraint.
+    return re.sub("[()]", "", "".join(site.schema())), counts(site)
+
+
+def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_path):
+    blocks = [block.code for block in blocks_of(DOCS / "operate/databases.md")]
+    (drop_keys,) = [code for code in blocks if "DROP CONSTRAINT" in code]
+    (add_keys,) = [code for code in blocks if "ADD PRIMARY KEY" in code]
+    site.manage("migrate")
+    site.manage("pgjobs_maintain", "--once")
+    assert counts(site)["cron_schedules"]
+    before, dump = contents(site), tmp_path / "dump"
+    site.client("pg_dump", "--format=custom", "--file", dump)
+    script = site.client("pg_dump", "--clean", "--if-exists")
+    site.connection.execute(drop_keys + add_keys)
+    assert contents(site) == before
+
+    for restore in (
+        lambda: site.client("pg_restore", "--clean", "--if-exists", "--single-transaction", dump),
+        lambda: site.restore(script),
+    ):
+        site.connection.execute(
+            "DELETE FROM cron_schedules; CREATE TABLE newer PARTITION OF jobs_completed "
+            "FOR VALUES FROM ('2999-01-01') TO ('2999-01-02')"
+        )
+        site.connection.execute(drop_keys)
+
+        restore()
+
+        assert contents(site) == before
 
 
 def by_maintenance(copy):
