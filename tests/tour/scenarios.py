@@ -28,7 +28,7 @@ from django.test import Client
 from reversion.models import Version
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, monitoring, operations
-from django_pgjobs.models import ActiveJob, CronSchedule, QueueConfig
+from django_pgjobs.models import ActiveJob, CronSchedule, TenantConfig
 from django_pgjobs.views import progress_url
 from tests.tour.shop import jobs
 from tests.tour.shop.models import Order
@@ -73,8 +73,11 @@ def worker():
     log = settings.FOLDER / "worker.log"
     command = [*MANAGE, "pgjobs_worker", "--maintain", "--process-concurrency", "1"]
     with log.open("w") as file, subprocess.Popen(command, stdout=file, stderr=file) as process:
-        yield
-        process.terminate()
+        try:
+            assert jobs.notify.enqueue().wait(PATIENCE), log.read_text()
+            yield
+        finally:
+            process.terminate()
     text = log.read_text()
     assert process.returncode == 0, text
     assert "Logging error" not in text
@@ -127,18 +130,23 @@ class TestWithWorker:
             assert monitoring.diagnose(job)
             assert job.wait(PATIENCE)
 
-    def test_the_admin_changes_jobs_and_queues(self, client):
+    def test_the_admin_changes_jobs_and_tenants(self, client):
         job = jobs.notify.using(delay=3600).enqueue()
         client.post(f"{ADMIN}activejob/{job.id}/cancel/")
         assert get_job(job.id).status == "cancelled"
         client.post(f"{ADMIN}completedjob/{job.id}/redrive/")
         assert get_job(job.id).status == "scheduled"
 
-        form = {"queue_name": "mail"}
-        assert client.post(f"{ADMIN}queueconfig/add/", form).status_code == 302
-        assert QueueConfig.objects.filter(**form).exists()
+        form = {"tenant_id": 7, "max_concurrent_jobs": 5, "max_enqueue_per_minute": 60}
+        form |= {"priority_boost": 0, "quota_weight": 10}
+        assert client.post(f"{ADMIN}tenantconfig/add/", form).status_code == 302
+        assert TenantConfig.objects.filter(**form).exists()
         # The second time, the form must find the first.
-        assert client.post(f"{ADMIN}queueconfig/add/", form).status_code == 200
+        assert client.post(f"{ADMIN}tenantconfig/add/", form).status_code == 200
+        client.post(f"{ADMIN}tenantconfig/7/change/", {**form, "quota_weight": 20})
+        assert TenantConfig.objects.get(pk=7).quota_weight == 20
+        client.post(f"{ADMIN}tenantconfig/7/delete/", {"post": "yes"})
+        assert not TenantConfig.objects.filter(pk=7).exists()
 
     def test_every_linked_admin_page_opens(self, client):
         jobs.notify.using(delay=3600).enqueue()
@@ -213,6 +221,10 @@ def test_a_job_runs_after_a_restore():
     job = jobs.notify.enqueue()
     manage("dbbackup")
     job.cancel()
+    # The step that docs/operate/databases.md asks for.
+    with connections["default"].cursor() as cursor:
+        for table in ("jobs_completed", "job_attempts"):
+            cursor.execute(f"ALTER TABLE {table} DROP CONSTRAINT {table}_pkey")
     connections.close_all()
 
     manage("dbrestore", "--noinput", "--database", "default")

@@ -1,4 +1,4 @@
-"""A project with every package at once. No setting here makes an exception for django-pgjobs."""
+"""A project with every package at once. The caches and audit logs are set to cover our models."""
 
 from __future__ import annotations
 
@@ -149,4 +149,8 @@ DJANGO_EASY_AUDIT_UNREGISTERED_CLASSES_EXTRA = [
     "silk.Response",
     "silk.SQLQuery",
 ]
-ZEAL_ALLOWLIST = [{"model": "contenttypes.ContentType"}]
+# Other packages repeat these reads. For example, cacheops reads any row again before it is saved.
+ZEAL_ALLOWLIST = [
+    {"model": "contenttypes.ContentType"},
+    {"model": "django_pgjobs.TenantConfig", "field": "get()"},
+]
