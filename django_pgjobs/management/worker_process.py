@@ -18,7 +18,6 @@ from typing import Final
 import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
-from django.db.backends.signals import connection_created
 
 from ..alerts.watcher import alert_threads, watchers_of
 from ..conf import PgJobsSettings, get_settings
@@ -106,7 +105,7 @@ def run_worker(
     if not QueryMonitor.is_started:
         monitor = QueryMonitor(comments=options.settings.comment_queries)
         monitor.start()
-        undo_with(_stop_monitor, monitor)
+        undo_with(monitor.stop)
     # A job module may apply monkey patches.
     registry.discover()
     _require_threads()
@@ -157,14 +156,6 @@ def run_worker(
         has_unfinished_handlers=worker.has_unfinished_handlers,
         needs_restart=reason not in {StopReason.ASKED, StopReason.JOBS_DIED},
     )
-
-
-def _stop_monitor(monitor: QueryMonitor) -> None:
-    QueryMonitor.is_started = False
-    connection_created.disconnect(dispatch_uid="pgjobs-query-monitor")
-    for connection in connections.all(initialized_only=True):
-        if monitor.execute in connection.execute_wrappers:
-            connection.execute_wrappers.remove(monitor.execute)
 
 
 def _maintain_once(shards: list[PgJobsSettings], stopper: Stopper) -> bool:

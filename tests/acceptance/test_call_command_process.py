@@ -170,14 +170,19 @@ assert started and celery.Task.__call__ is original
     )
 
 
-def test_every_pool_uses_the_callers_database(run):
+def test_every_pool_uses_the_callers_database_and_disconnects(run):
     run(
         """
 import plain
 connection.settings_dict["NAME"] = plain.FOR_TESTS
 jobs = [one.enqueue() for one in (in_child, in_thread, in_loop)]
+opened = []
+note = lambda connection, **_: opened.append(connection)
+django.db.backends.signals.connection_created.connect(note)
 call("pgjobs_worker", "--until-empty")
 assert [job.result for job in jobs] == [plain.FOR_TESTS] * 3
+join_threads()
+assert opened and not any(one.connection for one in opened)
 """,
         "FOR_TESTS = DATABASES['default']['NAME']\n"
         "DATABASES['default'].update(NAME='postgres', CONN_MAX_AGE=None)",

@@ -144,10 +144,9 @@ class ThreadPool:
                 raise
         with self._leaving:
             self._running.pop(ident, None)
-            was_abandoned = ident in self._abandoned
             self._abandoned.discard(ident)
-        if was_abandoned:
-            close_connections()
+        # An open connection would keep a test runner from dropping its database.
+        close_connections()
 
     def _take_attempts(self, ident: int) -> None:
         while True:

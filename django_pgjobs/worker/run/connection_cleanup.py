@@ -299,6 +299,14 @@ class QueryMonitor:
         QueryMonitor.is_started = True
         connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
 
+    def stop(self) -> None:
+        """Stop monitoring new connections, and those of this thread."""
+        QueryMonitor.is_started = False
+        connection_created.disconnect(dispatch_uid="pgjobs-query-monitor")
+        for connection in connections.all(initialized_only=True):
+            if self.execute in connection.execute_wrappers:
+                connection.execute_wrappers.remove(self.execute)
+
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
         if _is_borrowed(connection):
             return
