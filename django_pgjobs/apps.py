@@ -152,7 +152,8 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         )
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)
-    advanced = advance_sequences(connection)
+    # A flush leaves no rows for a sequence to lag behind.
+    advanced = advance_sequences(connection) if "plan" in kwargs else []
     if verbosity and advanced:
         print(f"  Sequences advanced past the existing rows: {', '.join(advanced)}")
     hooks = registry.hooks(
