@@ -36,6 +36,18 @@ def single_statements(
         wrappers[:] = [one for one in wrappers if one is not supervise]
 
 
+def with_last_edit(execute: Execute, edit: Callable[[str], str]) -> Execute:
+    """Return a chain of wrappers that applies ``edit`` to the SQL after all of them have run."""
+    if isinstance(execute, partial):
+        wrapper, rest = _split(execute)
+        return partial(wrapper, with_last_edit(rest, edit))
+
+    def send(sql: Any, params: Any, many: bool, context: Any) -> Any:
+        return execute(edit(as_text(context["connection"].connection, sql)), params, many, context)
+
+    return send
+
+
 def _split(execute: partial[Any]) -> tuple[Execute, Execute]:
     """Return the first wrapper of a chain and the rest. Django links them with ``partial``."""
     # A wrapper that is itself a partial has been merged with that link.

@@ -22,7 +22,7 @@ import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from time import monotonic
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -35,6 +35,7 @@ from psycopg.pq import TransactionStatus
 
 from ...conf import get_shards
 from ...definitions.attempts.context import JobContext, running_job
+from ...store.connections.execute_wrappers import with_last_edit
 from ...store.connections.placeholders import NumberedCursor
 from ...store.outages import is_unavailable
 from .connection_reuse import (
@@ -336,7 +337,7 @@ class QueryMonitor:
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
-                sql = label_query(connection, job.id, sql)
+                execute = with_last_edit(execute, partial(label_query, connection, job.id))
             elif not connection.autocommit:
                 label_transaction(connection, job.id)
         else:
