@@ -56,6 +56,7 @@ def nine():
         ("inherit_tenant", False, True),
         ("keep_logs", "failed", "all"),
         ("keep_language", False, "jobs"),
+        ("health_always_exits", True, False),
         ("follow_cpu_limit", False, True),
     ],
 )

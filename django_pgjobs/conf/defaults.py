@@ -19,6 +19,7 @@ _VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
         "keep_logs": "all",
         "keep_language": "jobs",
         "follow_cpu_limit": True,
+        "health_always_exits": False,
     },
 }
 

@@ -169,6 +169,8 @@ class PgJobsSettings:
     expected_cancellations: tuple[str, ...] = ()
     #: Names of jobs that may snooze, or wait beside an unread message, for any length of time.
     expected_waits: tuple[str, ...] = ()
+    #: Whether ``call_command("pgjobs_health")`` raises ``SystemExit(0)`` instead of returning.
+    health_always_exits: bool = True
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
     #: run an old one. Use the same value in all processes: an error is muted for one release.
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.definitions.attempts.context import StopReason, mark_cancelled
+from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.exceptions import JobInterrupted
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
@@ -78,7 +78,7 @@ def test_a_job_does_not_start_after_its_lease_is_lost(connection, is_reaped):
     if is_reaped:
         reap(connection, attempt.job)
     else:
-        mark_cancelled(attempt.context, StopReason.ISOLATED)
+        tell_to_stop(attempt.context, StopReason.ISOLATED)
 
     with pytest.raises(JobInterrupted):
         record_starts([attempt])

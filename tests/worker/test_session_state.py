@@ -11,7 +11,8 @@ from django.db.backends.signals import connection_created
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.worker.run import connection_cleanup
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, leaves_state
+from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
+from django_pgjobs.worker.run.session_state import leaves_state
 
 
 @pytest.fixture

@@ -246,8 +246,13 @@ def start_timeouts(
         context._progress = Progress(progress_timeout.total_seconds())
 
 
-def mark_cancelled(context: JobContext, reason: StopReason = StopReason.CANCELLED) -> None:
+def mark_cancelled(context: JobContext) -> None:
     """Set ``is_cancelled``. This only tells the handler; it doesn't cancel the job."""
+    tell_to_stop(context, StopReason.CANCELLED)
+
+
+def tell_to_stop(context: JobContext, reason: StopReason) -> None:
+    """Like ``mark_cancelled``, for any reason."""
     context._stop_reason = max(context._stop_reason, reason)
 
 

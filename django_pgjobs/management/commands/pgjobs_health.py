@@ -39,8 +39,7 @@ class Command(PrintingCommand):
             self.stdout.write(json.dumps(health, indent=2))
         if not health["is_healthy"]:
             sys.exit(1)
-        if get_settings().defaults is None:
-            # Callers that were written for 0.3 or earlier read the result from this exception.
+        if get_settings().health_always_exits:
             sys.exit(0)
 
     def _print_problems(self, problems: list[str]) -> None:

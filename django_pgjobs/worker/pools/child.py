@@ -33,8 +33,8 @@ from ...conf import PgJobsSettings, get_settings
 from ...definitions.attempts.context import (
     JobContext,
     StopReason,
-    mark_cancelled,
     reported_progress,
+    tell_to_stop,
 )
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
@@ -299,7 +299,7 @@ class Child:
         self._attempt = attempt = Attempt(job, context, PROCESSES)
         # The cancel command may have arrived before the job.
         if reason := self._last_stop.get(job.fence_token):
-            mark_cancelled(context, reason)
+            tell_to_stop(context, reason)
         return attempt
 
     def _receive_commands(self) -> None:
@@ -325,7 +325,7 @@ class Child:
     def _cancel(self, token: int, reason: StopReason) -> None:
         self._last_stop = {token: reason}
         if (attempt := self._attempt) is not None and attempt.job.fence_token == token:
-            mark_cancelled(attempt.context, reason)
+            tell_to_stop(attempt.context, reason)
 
     def _send_snapshot(self) -> None:
         if (attempt := self._attempt) is not None:

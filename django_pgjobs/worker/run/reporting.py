@@ -23,7 +23,7 @@ from django.dispatch import Signal
 from ... import signals
 from ...conf import get_settings
 from ...definitions.arguments.encryption import has_encrypted
-from ...definitions.attempts.context import StopReason, mark_cancelled
+from ...definitions.attempts.context import StopReason, tell_to_stop
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
 from ...sentry import find_reporter
@@ -196,7 +196,7 @@ def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
         run_aside(end_leftovers, attempt.running)
     if attempt.is_lost:
         return
-    mark_cancelled(attempt.context, reason)
+    tell_to_stop(attempt.context, reason)
     send(signals.lease_lost, Attempt, job_id=attempt.job.id, fence_token=attempt.job.fence_token)
 
 
