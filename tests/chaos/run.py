@@ -18,6 +18,8 @@ from tests.chaos.site import Place, Site, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
 from tests.fix_workers import ROOT, wait_until
 from tests.ledger import read_ledger
+from tests.reports import observer
+from tests.reports.invariant import find_misreports, keep_ends
 from tools.machine import command_line
 
 #: Seconds for all jobs to finish after the faults: far more than it takes on an idle machine.
@@ -116,6 +118,10 @@ def run_chaos(
     with site(folder, workers=2, supervisors=1, producer=producer) as made:
         with made.connect() as connection:
             connection.execute(SCHEDULES)
+            # Older releases report before the write, and a flood would be slowed down.
+            if not (upgrade_from or flood):
+                made.environment[observer.FOLDER] = str(folder)
+                keep_ends(connection)
         if upgrade_from:
             previous = _check_out(upgrade_from, folder / "previous")
             for place in made.places:
@@ -128,8 +134,11 @@ def run_chaos(
         _rage(made, chaos, faults, seconds)
         chaos.heal()
         made.stop("producer")
+        # The workers that have survived the faults owe their reports only while they run.
+        misreports = _misreports(made)
         made.stop("worker", "maintenance")
         verdict = _end(made, chaos.cancelled, chaos.touched)
+        verdict.problems += [one for one in misreports if one not in verdict.problems]
         verdict.figures["faults"] = dict(sorted(chaos.done.items()))
         return verdict
 
@@ -258,11 +267,20 @@ def _end(
     drain(made)
     seconds = monotonic() - began
     verdict = judge(made, cancelled=cancelled, touched=touched)
+    verdict.problems += _misreports(made)
     verdict.figures["processes"] = sum(1 for _ in made.processes())
     verdict.figures["seconds to drain"] = round(seconds, 1)
     _rest(made, verdict)
     leave(made, verdict)
     return verdict
+
+
+def _misreports(made: Site) -> list[str]:
+    if observer.FOLDER not in made.environment:
+        return []
+    with made.connect() as connection:
+        found = find_misreports(connection, made.folder, has_outages=True)
+    return [str(one) for one in found[:10]]
 
 
 def _rage(made: Site, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> None:

@@ -14,6 +14,7 @@ INSTALLED_APPS = [
     "django.contrib.contenttypes",
     "django_pgjobs",
     "tests.chaos.apps.ChaosConfig",
+    "tests.reports",
 ]
 ROOT_URLCONF = None
 MIDDLEWARE = []

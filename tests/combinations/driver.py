@@ -21,6 +21,7 @@ from django.db import connection
 from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
 from tests.fix_workers import PATIENCE, Processes
+from tests.reports.invariant import find_misreports, keep_ends
 
 CONCURRENT_SCENARIOS = 6
 
@@ -77,6 +78,15 @@ def wait_for_jobs():
         ledger.write("stuck", row.tenant_id, job=row.id, status=row.status, held_by=row.held_by)
 
 
+def check_reports(first_tenant):
+    """Log each misreport for its job's scenario. Metrics have no job, and go to the first."""
+    folder = Path(os.environ[ledger.FOLDER])
+    if found := find_misreports(connection.connection, folder):
+        tenants = {line.get("job"): line["tenant"] for line in ledger.read(folder)}
+        for one in found:
+            ledger.write("misreport", tenants.get(one.report.subject, first_tenant), text=str(one))
+
+
 def main(numbers):
     django.setup()
     import django_pgjobs
@@ -87,6 +97,7 @@ def main(numbers):
     ledger.write("run", None, seed=seed, path=str(Path(django_pgjobs.__file__).parent))
     call_command("migrate", verbosity=0)
     connection.cursor().execute("CREATE TABLE effects (tenant bigint, job bigint)")
+    keep_ends(connection.connection)
     scenarios = [draw_scenario(seed, number) for number in numbers]
     # A claim that is in flight does not see a tenant's first cap, so caps precede the workers.
     for scenario in scenarios:
@@ -101,6 +112,7 @@ def main(numbers):
         list(pool.map(ScenarioPlayer.play, players))
     workers.check_alive()
     wait_for_jobs()
+    check_reports(scenarios[0].tenant)
     for player in players:
         player.observe()
     with connection.cursor() as cursor:

@@ -14,6 +14,7 @@ from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
 from tests.combinations import ledger
 from tests.combinations.client import Client
 from tests.combinations.plan import DEBOUNCE, LIMITS, SPAWNED, Call, Request, Spec, draw_kinds
+from tests.reports.observer import note_cancellation
 
 UNIQUENESS = {
     "": {},
@@ -47,6 +48,7 @@ def _hold(context, on_cancel):
     seen = _count(releases)
     while _count(releases) == seen and not _count(forever):
         if context.is_cancelled and on_cancel != "ignore":
+            note_cancellation(context)
             return True
         sleep(0.02)
     return False

@@ -12,6 +12,7 @@ from pathlib import Path
 import django_pgjobs
 from tests.combinations import ledger
 from tests.fix_workers import ROOT
+from tests.reports import observer
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION
 
@@ -40,6 +41,7 @@ def play(folder, seed, scenarios, code=CURRENT_CODE):
             "PYTHONPATH": os.pathsep.join([str(folder), str(ROOT)]),
             ledger.FOLDER: str(folder),
             ledger.SEED: str(seed),
+            observer.FOLDER: str(folder),
         }
         _run_driver(folder, environment, scenarios)
     lines = ledger.read(folder)

@@ -19,6 +19,7 @@ INSTALLED_APPS = [
     "django.contrib.contenttypes",
     "django_pgjobs",
     "tests.combinations",
+    "tests.reports",
 ]
 
 PGJOBS = {

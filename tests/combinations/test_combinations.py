@@ -41,6 +41,7 @@ def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     assert {violation.promise.__name__ for violation in find_violations(lines)} >= {
         "one_hook_for_each_unsuccessful_end",
         "replace_adds_no_job_beside_a_waiting_one",
+        "reports_agree_with_stored_rows",
     }
 
 

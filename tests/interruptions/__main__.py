@@ -16,6 +16,8 @@ import psycopg
 from django.core.management import call_command
 
 from tests.interruptions.cases import KINDS, REACTIONS, waves
+from tests.reports import observer
+from tests.reports.invariant import keep_ends
 from tools.postgres import PostgresServer
 
 
@@ -40,10 +42,12 @@ def running_site(folder, options):
             DJANGO_SETTINGS_MODULE="tests.interruptions.settings",
             PGJOBS_INTERRUPTIONS_GRACE=str(options.grace),
         )
+        os.environ[observer.FOLDER] = str(folder)
         django.setup()
         call_command("migrate", verbosity=0)
         connection = stack.enter_context(psycopg.connect(server.url(), autocommit=True))
         connection.execute("CREATE TABLE effects (id bigint NOT NULL)")
+        keep_ends(connection)
         # This needs Django's settings, which need the server.
         from tests.interruptions.run import Site
 

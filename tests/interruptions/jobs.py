@@ -22,6 +22,7 @@ from django.db import connection, transaction
 import django_pgjobs
 from django_pgjobs import Snooze, job
 from tests.interruptions.cases import SHAPES
+from tests.reports import observer
 
 TIMEOUT = 0.3
 #: Seconds. Longer than the test waits, but a fault leaves nothing running for good.
@@ -241,6 +242,10 @@ HANDLERS = {
     for shape in shapes
     for has_timeout in (True, False)
 }
+
+# In the event loop, a sync receiver would wait for a thread that another handler blocks.
+for (pool, _, _), handler in HANDLERS.items():
+    observer.connect(handler.definition, is_async=pool == "async")
 
 NEXT_JOBS = {
     pool: job(name=f"{pool}.next", pool=pool, queue=pool, max_attempts=1)(

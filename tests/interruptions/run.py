@@ -13,6 +13,8 @@ from django_pgjobs.operations import force_stop
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.chaos.forks import Forked
 from tests.interruptions import jobs
+from tests.reports.invariant import find_misreports
+from tests.reports.observer import live_workers
 
 STATUS = """
     SELECT status::text FROM jobs_active WHERE id = %(id)s
@@ -39,6 +41,7 @@ class Site:
         self.connection = connection
         self.patience = patience
         self.worker = None
+        self.misreports = set()
 
     def play(self, wave):
         """Return a description of each fault."""
@@ -50,8 +53,10 @@ class Site:
         ids = {case: one.id for case, one in zip(wave, enqueued, strict=True)}
         others = [jobs.bystander.enqueue(file=str(self._file(wave[0]))).id]
         faults = self._lasting(self._unstarted, ids)
+        workers = live_workers(self.folder)
         self._interrupt(ids)
         faults += self._lasting(self._faults, ids)
+        faults += self._new_misreports(stopped=workers)
         # This ends the abandoned handlers and the bystander.
         for case in wave:
             self._file(case).unlink()
@@ -61,6 +66,8 @@ class Site:
             faults += self._lasting(self._incomplete, others)
         if (code := self.worker.poll()) != (0 if is_shutdown else None):
             faults.append(f"the worker's exit code is {code}")
+        # An abandoned handler that returns must not report again.
+        faults += self._new_misreports(stopped=())
         if faults or is_shutdown:
             self.kill()
         self.connection.execute("DELETE FROM jobs_active")
@@ -73,6 +80,14 @@ class Site:
             self.worker.wait(self.patience)
         self.worker = None
         self.connection.execute(f"SELECT pg_terminate_backend(pid) FROM ({SESSIONS}) AS left_over")
+
+    def _new_misreports(self, *, stopped):
+        found = find_misreports(
+            self.connection, self.folder, stopped=stopped, patience=self.patience
+        )
+        new = set(found) - self.misreports
+        self.misreports |= new
+        return sorted(map(str, new))
 
     def _file(self, case, suffix=""):
         return self.folder / f"{case.seed}{suffix}"

@@ -16,7 +16,10 @@ INSTALLED_APPS = [
     "django.contrib.auth",
     "django_pgjobs",
     "tests.interruptions",
+    "tests.reports",
 ]
+#: jobs.py connects the receivers that suit each pool.
+OBSERVE_ALL_SIGNALS = False
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
 LOGGING = {
     "version": 1,
@@ -26,6 +29,8 @@ LOGGING = {
 }
 PGJOBS = {
     "LEASE_DURATION": timedelta(minutes=5),
+    # Each wave waits for its metrics, which a heartbeat writes.
+    "HEARTBEAT_INTERVAL": timedelta(seconds=1),
     "POLL_INTERVAL": timedelta(seconds=0.1),
     "BACKOFF_BASE": timedelta(days=1000),
     "BACKOFF_CAP": timedelta(days=1000),

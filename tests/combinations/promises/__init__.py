@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from inspect import isfunction
 
-from tests.combinations.promises import delivery, dependencies, gates, keys
+from tests.combinations.promises import delivery, dependencies, gates, keys, reports
 
 PROMISES = [
     function
-    for module in (delivery, keys, gates, dependencies)
+    for module in (delivery, keys, gates, dependencies, reports)
     for name, function in vars(module).items()
     if isfunction(function) and function.__module__ == module.__name__ and not name.startswith("_")
 ]
