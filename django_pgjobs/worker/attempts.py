@@ -9,7 +9,7 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
 from time import perf_counter
-from typing import Any, Final
+from typing import Any
 
 from django.dispatch import Signal
 
@@ -17,14 +17,11 @@ from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.definition import JobDefinition
-from ..states import Outcome
+from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
 from ..store.finish import AttemptOutcome, EndedJob
 from .capacity import Load
-
-#: A job that was in flight in this many lost processes is a suspect. See reap_leases.sql.
-SUSPECT_AFTER: Final = 2
 
 
 class Phase(IntEnum):

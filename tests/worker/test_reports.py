@@ -124,6 +124,20 @@ def test_a_cancellation_that_only_the_database_knows_is_no_death(declare, worker
     assert lines(caplog) == [("INFO", "cancelled")]
 
 
+def test_a_last_attempt_that_a_breaker_excuses_is_no_death(declare, worker, caplog):
+    @declare(name="tests.reported", breaker="bank", max_attempts=2)
+    def handler():
+        operations.open_breaker("bank")
+        raise ConnectionError
+
+    handler.enqueue()
+    ActiveJob.objects.update(attempt=1, claims=1)
+    with worker():
+        wait_until(lambda: lines(caplog), "the attempt is reported")
+
+    assert lines(caplog) == [("WARNING", "failed")]
+
+
 @pytest.mark.slow
 def test_an_abandoned_handler_is_reported_once_even_if_it_returns(declare, worker, heard, caplog):
     release, threads = threading.Event(), []

@@ -10,9 +10,10 @@ from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import Registry
+from ...states import SUSPECT_AFTER
 from ...store.claim import ClaimedJob, claim_chunk
 from ...store.execute import Executor, WorkerId
-from ..attempts import SUSPECT_AFTER, Attempt
+from ..attempts import Attempt
 
 #: How many pending jobs are scanned for each job that a chunk is missing.
 _REACH: Final = 10

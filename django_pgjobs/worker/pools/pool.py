@@ -14,7 +14,8 @@ from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
-from ..attempts import SUSPECT_AFTER, Attempt
+from ...states import SUSPECT_AFTER
+from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import Alarm, DeadlineWatch
