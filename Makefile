@@ -30,7 +30,7 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough old-bugs explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -67,7 +67,10 @@ pytest: $(READY) ## run the quick tests only
 	$(PYTEST) -m quick $(PYTEST_OPTIONS)
 
 thorough: $(READY) ## run the tests that `make test` leaves out
-	$(PYTEST) -m "not quick" $(PYTEST_OPTIONS)
+	$(PYTEST) -m "not quick and not old_bugs" $(PYTEST_OPTIONS)
+
+old-bugs: $(READY) ## check that the generated suites still find the bugs of old releases
+	$(PYTEST) -m old_bugs $(PYTEST_OPTIONS)
 
 explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=1
 	PGJOBS_SCHEDULES=$(SCHEDULES) PGJOBS_SEED=$(SEED) \

@@ -32,6 +32,7 @@ def test_random_combinations_keep_the_promises(tmp_path):
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(900)
+@pytest.mark.old_bugs
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     (release,) = [release for release in RELEASES if str(release) == "83bd9a3"]
     code = extract(release, tmp_path / "code")

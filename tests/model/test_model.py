@@ -38,6 +38,7 @@ def test_rare_games_agree_too():
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(900)
+@pytest.mark.old_bugs
 def test_bugs_that_the_next_release_fixed_are_found_in_an_old_one(tmp_path):
     releases = {str(release): release for release in RELEASES}
     old, fixed = (extract(releases[name], tmp_path / name) for name in ("9d67a33", "3188fa1"))

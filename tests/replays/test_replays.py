@@ -29,6 +29,7 @@ def test_interrupted_workflows_take_the_same_path():
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(900)
+@pytest.mark.old_bugs
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     (release,) = [release for release in RELEASES if release.commit.startswith("3188fa1a")]
 
