@@ -36,6 +36,8 @@ RETRY_WITHIN = 0.25
 
 #: A service that retries may have no reason to send these again.
 OCCASIONAL = {"list_writers", "wake_idle_workers", "add_statistics", "count_minute"}
+# The comparison of schedules at startup only warns, so it isn't repeated.
+OCCASIONAL |= {"SELECT-cron_schedules"}
 
 #: The last statement of a pass over the maintenance services.
 END_OF_PASS = "list_unfit_indexes"
