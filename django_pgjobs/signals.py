@@ -26,7 +26,7 @@ a thread when the handler runs in an event loop.
     or by code), ``"expired"``, ``"superseded"`` (by a job with newer arguments), or
     ``"dependency"`` (a dependency did not finish with the required status). It is sent after the
     commit, in the process that cancelled them. Cancelling a running job sends ``job_finished``
-    instead.
+    instead, and a force stop sends both.
 ``lease_lost(sender, job_id, fence_token)``
     A worker has found that it no longer owns an attempt.
 ``maintenance_ran(sender, service, report)``
