@@ -217,17 +217,25 @@ def check_stored_schedules(
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
     from .administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
+    from .celery.connections import is_test_run  # noqa: PLC0415
 
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]
     except ImproperlyConfigured:
         # check_settings reports this.
         return []
-    return [
+    unopened: list[Any] = [connections[one] for one in aliases if not connections[one].connection]
+    warnings: list[CheckMessage] = [
         Warning(text, obj=subject, id="pgjobs.W031")
         for alias in aliases
         for subject, text in find_warnings(alias)
     ]
+    for connection in unopened:
+        # The forks of "test --parallel" would share the pool instead of using their own databases.
+        if is_test_run() and getattr(connection, "pool", None):
+            connection.close()
+            connection.close_pool()
+    return warnings
 
 
 @register(Tags.database, deploy=True)

@@ -194,3 +194,17 @@ def test_a_hung_handler_does_not_keep_a_script_from_exiting(run):
     script = "hang.enqueue(); call('pgjobs_worker')"
 
     run(script, "PGJOBS = {'SHUTDOWN_TIMEOUT': 0.1}", code=3)
+
+
+def test_the_checks_leave_no_pool_for_parallel_tests_to_inherit(run):
+    pytest.importorskip("psycopg_pool")
+    run(
+        """
+from django.test.utils import setup_test_environment
+setup_test_environment()
+call_command("check", databases=["default"])
+assert connection.connection is None and connection.pool.closed
+assert ask()
+""",
+        "DATABASES['default']['OPTIONS']['pool'] = True",
+    )
