@@ -255,7 +255,7 @@ class CeleryPool:
         if not (tag := internals.delivery_tag_in(args)).startswith(_TAG):
             return self._apply(target, args, kwargs, **options)
         handover = self._delivered.get(tag)
-        # Without start(), because Celery has its own log lines and signals.
+        # Without started_at, because Celery has its own log lines and signals.
         if handover is None or not handover.attempt.advance(Phase.RUNNING):
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)

@@ -27,6 +27,8 @@ REPORTING: Final = Assumption(
 
 def find_reporter() -> Reporter | None:
     """Return what reports to Sentry, or None if the project doesn't use it."""
+    if "sentry_sdk" not in sys.modules:
+        return None
     return _load_reporter() if _is_wanted() and REPORTING.holds else None
 
 

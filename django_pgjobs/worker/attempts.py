@@ -8,7 +8,6 @@ from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
 from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
-from time import perf_counter
 from typing import Any
 
 from django.dispatch import Signal
@@ -27,8 +26,7 @@ from .capacity import Load
 class Phase(IntEnum):
     """How far an attempt has got. It only moves forward. See run/execution.py."""
 
-    WAITING = auto()
-    PREPARING = auto()
+    CLAIMED = auto()
     RUNNING = auto()
     DECIDED = auto()
     SUBMITTED = auto()
@@ -43,7 +41,8 @@ class Attempt:
         record: Passes its outcome on to be recorded.
         chunk: The attempts that share one handler call, including this one, or empty if it runs
             alone. The first one represents all of them in the pool.
-        started_at: From ``perf_counter``. Without it, no signal is sent and nothing is reported.
+        started_at: When it got its slot, and then when its handler was called. Without it, no
+            signal is sent and nothing is reported.
         seconds: The handler's run time, once the outcome is decided.
         report: Reports the attempt, given what was recorded.
         scope: The variables of its Sentry scope, which scrubs encrypted arguments.
@@ -57,7 +56,7 @@ class Attempt:
     record: Callable[[Attempt, AttemptOutcome], object] | None = None
     definition: JobDefinition | None = None
     chunk: Sequence[Attempt] = ()
-    phase: Phase = Phase.WAITING
+    phase: Phase = Phase.CLAIMED
     started_at: float | None = None
     seconds: float | None = None
     outcome: AttemptOutcome | None = None
@@ -66,11 +65,6 @@ class Attempt:
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
     lock: threading.Lock = field(default_factory=threading.Lock)
-
-    def start(self, definition: JobDefinition | None, phase: Phase = Phase.PREPARING) -> bool:
-        """Enter a phase and start the clock. Return False if the outcome is already decided."""
-        self.definition, self.started_at = definition, perf_counter()
-        return self.advance(phase)
 
     def advance(self, phase: Phase) -> bool:
         """Enter a phase. Return False if the attempt is already in that one or a later one."""
@@ -81,6 +75,8 @@ class Attempt:
 
     def take_signals(self) -> Sequence[tuple[Signal, dict[str, Any]]]:
         """Return the unsent signals with their arguments. The caller must send them."""
+        if not self.unsent_signals:
+            return ()
         with self.lock:
             taken, self.unsent_signals = self.unsent_signals, ()
         return taken

@@ -281,17 +281,17 @@ class Feed:
         if self._settings.shards:
             for job in jobs:
                 job.shard = self._settings.database
+        worker, record = self._worker, self.finisher.submit
+        # A claim has many jobs, but few kinds.
+        kinds = {(job.job_name, job.losses) for job in jobs}
+        pools = {kind: worker.routing.pool_of(kind[0], losses=kind[1]) for kind in kinds}
+        chunked = {name for name, _ in kinds if self._chunks.size_of(name) is not None}
         return [
             Attempt(
                 job,
-                context_of(
-                    job,
-                    self._worker.id,
-                    self._worker.stopping,
-                    is_chunked=self._chunks.size_of(job.job_name) is not None,
-                ),
-                self._worker.routing.pool_of(job.job_name, losses=job.losses),
-                self.finisher.submit,
+                context_of(job, worker.id, worker.stopping, is_chunked=job.job_name in chunked),
+                pools[job.job_name, job.losses],
+                record,
             )
             for job in jobs
         ]

@@ -224,8 +224,11 @@ class Finisher(ServiceThread):
         for attempt, outcome in batch:
             if (job := stored.get(attempt.job.id)) is not None:
                 recorded.append((attempt.job, outcome))
-                noted.append((attempt, _measured_as(outcome, job), job.status))
-                self._report(attempt, job)
+                ending = outcome if isinstance(outcome, Ending) else None
+                how = _measured_as(ending, job) if ending else job.outcome
+                noted.append((attempt, how, job.status))
+                if ending or attempt.report:
+                    self._report(attempt, job)
                 if job.batch_id is not None:
                     attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
             # Its exception refers to the attempt, and would wait for the garbage collector.
@@ -307,11 +310,11 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
-def _measured_as(outcome: AttemptOutcome, stored: EndedJob) -> str:
-    if isinstance(outcome, Ending) and stored.outcome == Outcome.SNOOZED:
-        if outcome.retries_call:
+def _measured_as(ending: Ending, stored: EndedJob) -> str:
+    if stored.outcome == Outcome.SNOOZED:
+        if ending.retries_call:
             return Outcome.FAILED
-        if outcome.is_suspension:
+        if ending.is_suspension:
             return SUSPENDED
     return stored.outcome
 

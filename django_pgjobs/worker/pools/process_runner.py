@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
-from time import monotonic
+from time import monotonic, perf_counter
 from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
@@ -147,7 +147,7 @@ class ProcessRunner:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
             if attempt.context.is_cancelled or attempt.context.is_stopping:
                 decide(attempt, released(attempt))
-            elif attempt.start(self._registry.find(attempt.job.job_name), Phase.RUNNING):
+            elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)
                 has_succeeded = not isinstance(attempt.outcome, Ending)
                 self._last_was_innocent = attempt.is_suspect and has_succeeded
@@ -236,7 +236,8 @@ class ProcessRunner:
             self._kill_if_running(attempt, Killed.STOPPED)
 
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> None:
-        definition = attempt.definition
+        definition = attempt.definition = self._registry.find(attempt.job.job_name)
+        attempt.started_at = perf_counter()
         if definition is not None and (timeout := definition.effective_timeout):
             seconds = (timeout + self._options.grace).total_seconds()
             alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)

@@ -2,7 +2,7 @@
 
 ::
 
-    PREPARING   decode the arguments, record a once-only start, send job_started
+    CLAIMED     decode the arguments, record a once-only start, send job_started
     RUNNING     call the handler through the middleware               handler_call.py
     DECIDED     set the outcome, send job_finished and job_failed     ends.py
     SUBMITTED   the finisher records it, and the database decides     finish/finisher.py
@@ -21,7 +21,8 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from time import perf_counter
+from typing import Any, cast
 
 from asgiref.sync import sync_to_async
 
@@ -30,7 +31,6 @@ from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
-    JobContext,
     captured_log,
     set_captured_log,
     set_running_job,
@@ -43,8 +43,6 @@ from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
-from ...outcomes import raise_if_outcome
-from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..watchdog import run_aside
@@ -58,14 +56,15 @@ from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
 from .programs import kill_programs, track_programs, waits_ended
 from .reporting import asend, send, sentry_scope
-from .starts import begin, needs_start, record_starts
+from .starts import begin, needing_start, record_starts
 
-_OutcomeOf = Callable[[Attempt], AttemptOutcome]
+#: The attempts that share one handler call. The first one represents them in the pool.
+Chunk = Sequence[Attempt]
 
 
 @dataclass(kw_only=True)
 class _Driver:
-    """What both executions share. ``first`` is always the attempt that leads a chunk.
+    """What both executions share.
 
     Attributes:
         run_time: Collects how long handlers take.
@@ -81,49 +80,34 @@ class _Driver:
     def __post_init__(self) -> None:
         track_programs()
 
-    def _take(self, first: Attempt) -> JobDefinition | None:
+    def _take(self, chunk: Chunk) -> JobDefinition | None:
         """Return the definition to run, or requeue the jobs and return None."""
-        definition = self.registry.find(name := first.job.job_name)
-        if definition is None:
-            error = UnknownJob(self.registry.explain_missing(name))
-            end(first.together, lambda one: for_newer_code(one, class_path(error), str(error)))
-        elif first.context.is_stopping or not all(one.start(definition) for one in first.together):
-            end(first.together, is_running=True)
+        first = chunk[0]
+        if first.outcome is not None or first.context.is_stopping:
+            end(chunk)
             return None
+        if (definition := self.registry.find(first.job.job_name)) is None:
+            _requeue_unknown(chunk, UnknownJob(self.registry.explain_missing(first.job.job_name)))
+            return None
+        for attempt in chunk:
+            attempt.definition, attempt.started_at = definition, perf_counter()
         return definition
 
-    def _decode(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
-        """Return the attempts whose arguments can be decoded. In a chunk, others fail alone."""
-        decoded, jobs, outage = [], list[ChunkedJob](), None
-        for attempt in first.together:
-            job = attempt.context
-            try:
-                if outage is not None and FILE_MARK in attempt.job.payload:
-                    # The waits for the same storage could add up to the timeout.
-                    raise outage
-                decode(definition, attempt)
-            except BaseException as error:
-                if not isinstance(job, ChunkedJob):
-                    raise
-                job.end(error)
-                outage = error if isinstance(error, StorageUnavailable) else outage
-                continue
-            decoded.append(attempt)
-            if isinstance(job, ChunkedJob):
-                job.chunk = jobs
-                jobs.append(job)
-        return decoded
-
-    def _decide(self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None) -> None:
-        """Give the outcome of the call to each attempt that has none of its own."""
+    def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
+        """Give the result or the error of the call to each attempt without an outcome."""
+        first = chunk[0]
         first.end_leftovers = end_leftovers
-        log = captured_log(first.running)
-        for attempt in first.together:
-            set_captured_log(attempt.context, log)
-            if not decide_own(attempt):
-                decide(attempt, outcome_of(attempt), error)
+        if isinstance(first.context, ChunkedJob):
+            log = captured_log(first.running)
+            for attempt in chunk:
+                set_captured_log(attempt.context, log)
+                decide_own(attempt)
+        for attempt in chunk:
+            if attempt.outcome is None:
+                outcome = success(attempt, result) if error is None else classify(attempt, error)
+                decide(attempt, outcome, error)
         self.run_time.note(first.seconds or 0.0)
-        if issubclass(type(error), MemoryError):
+        if error is not None and issubclass(type(error), MemoryError):
             self.on_exhaustion()
 
 
@@ -143,54 +127,58 @@ class Execution(_Driver):
 
     def run(self, first: Attempt) -> None:
         """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
-        if (definition := self._take(first)) is None:
+        chunk = first.together
+        if (definition := self._take(chunk)) is None:
             return
         refresh_connections()
-        alarms = self._set_alarms(definition, first)
+        timeout = definition.effective_timeout
+        alarms = () if timeout is None else self._set_alarms(first, timeout)
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
-        copy_context().run(self._run, definition, first)
+        copy_context().run(self._run, definition, chunk, timeout)
         for alarm in alarms:
             self.watch.drop(alarm)
         clean_connections()
-        for attempt in first.together:
+        for attempt in chunk:
             attempt.submit()
 
-    def _run(self, definition: JobDefinition, first: Attempt) -> None:
+    def _run(self, definition: JobDefinition, chunk: Chunk, timeout: timedelta | None) -> None:
         # The decimal context is changed in place, so a copy of the variables would share it.
         decimal.setcontext(decimal.getcontext().copy())
+        first, result = chunk[0], None
         with sentry_scope(definition, first):
             try:
-                attempts = self._prepare(definition, first)
-                call_handler = partial(self._call, definition, attempts)
-                committed = run_atomically(first, call_handler) if definition.atomic else None
-                result = call_handler() if attempts and not committed else None
+                ready = self._prepare(definition, chunk)
+                if definition.atomic:
+                    call_handler = partial(self._call, definition, ready, timeout)
+                    decide(first, run_atomically(first, call_handler))
+                elif ready:
+                    result = self._call(definition, ready, timeout)
             except BaseException as error:
                 # This includes SystemExit and CancelledError. They would kill the pool's thread,
                 # and the worker would keep renewing the job's lease forever.
-                self._end(first, partial(classify, error=error), error)
+                self._end(chunk, None, error)
             else:
-                self._end(first, lambda attempt: committed or success(attempt, result), None)
+                self._end(chunk, result, None)
 
-    def _prepare(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
-        _enter(first)
-        attempts = self._decode(definition, first)
-        set_running_job(first.running)
-        if starting := list(filter(needs_start, attempts)):
+    def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
+        _enter(chunk[0])
+        ready = _decode_all(definition, chunk)
+        if starting := needing_start(ready):
             record_starts(starting)
             if not definition.atomic:
                 # The handler may run for hours before its first query, or have none.
                 clean_connections()
-        for attempt in attempts:
-            send(signals.job_started, definition, context=attempt.context)
-        return attempts
+        if signals.job_started.receivers:
+            for attempt in ready:
+                send(signals.job_started, definition, context=attempt.context)
+        return ready
 
-    def _call(self, definition: JobDefinition, attempts: Sequence[Attempt]) -> Any:
-        begin(attempts)
-        context, timeout = attempts[0].context, definition.effective_timeout
-        get_result = self.chain or partial(call, definition)
+    def _call(self, definition: JobDefinition, ready: Chunk, timeout: timedelta | None) -> Any:
+        begin(ready)
+        context, chain = ready[0].context, self.chain
         # An async handler's timeout is enforced by its event loop: see acall().
         if timeout is None or definition.is_async:
-            return _checked(get_result(context), definition, context)
+            return call(definition, context) if chain is None else chain(context)
         context._expires_at = monotonic() + timeout.total_seconds()
         deadline = Deadline(
             self.watch,
@@ -200,26 +188,24 @@ class Execution(_Driver):
         )
         try:
             with deadline:
-                result = get_result(context)
+                return call(definition, context) if chain is None else chain(context)
         except JobTimeout:
             context._is_cut_short = True
             raise
-        return _checked(result, definition, context)
 
-    def _end(self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None) -> None:
+    def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
+        first = chunk[0]
         if first.is_cut_short:
             release_logging_locks()
             end_leftovers(first.running)
             # Let signal receivers run queries, which are refused while they count as the job's.
             set_running_job(None)
             clean_connections()
-        self._decide(first, outcome_of, error)
-        send_signals(first.together)
+        self._decide(chunk, result, error)
+        send_signals(chunk)
 
-    def _set_alarms(self, definition: JobDefinition, first: Attempt) -> Sequence[Alarm]:
+    def _set_alarms(self, first: Attempt, timeout: timedelta) -> Sequence[Alarm]:
         """Prepare for a handler or signal receiver that its timeout can't interrupt."""
-        if (timeout := definition.effective_timeout) is None:
-            return ()
         at, grace = monotonic() + timeout.total_seconds(), self.grace.total_seconds()
         # Halfway through the grace period, free a handler that only waits for a program.
         late = Alarm(lambda: run_aside(kill_programs, first.running))
@@ -234,50 +220,76 @@ class AsyncExecution(_Driver):
 
     async def run(self, first: Attempt) -> None:
         """Like ``Execution.run``. The pool cancels the task to stop its handler."""
-        if (definition := self._take(first)) is None:
+        chunk = first.together
+        if (definition := self._take(chunk)) is None:
             return
         with sentry_scope(definition, first):
             try:
-                attempts = await self._prepare(definition, first)
-                result = await self._call(definition, attempts) if attempts else None
+                ready = await self._prepare(definition, chunk)
+                result = await self._call(definition, ready) if ready else None
             except GeneratorExit as error:
                 # The loop may be closed, so nothing can be awaited.
-                end(first.together, partial(classify, error=error), error, is_running=True)
+                end(chunk, partial(classify, error=error), error, is_running=True)
             except BaseException as error:
                 # This includes SystemExit, which would stop the loop and all of its jobs.
-                await self._end(first, partial(classify, error=error), error)
+                await self._end(chunk, None, error)
             else:
-                await self._end(first, partial(success, result=result), None)
-        for attempt in first.together:
+                await self._end(chunk, result, None)
+        for attempt in chunk:
             attempt.submit()
 
-    async def _prepare(self, definition: JobDefinition, first: Attempt) -> list[Attempt]:
-        _enter(first)
-        if any(FILE_MARK in attempt.job.payload for attempt in first.together):
+    async def _prepare(self, definition: JobDefinition, chunk: Chunk) -> Chunk:
+        _enter(chunk[0])
+        if any(FILE_MARK in attempt.job.payload for attempt in chunk):
             # Reading from a file storage would block the loop.
-            attempts = await asyncio.to_thread(self._decode, definition, first)
+            ready = await asyncio.to_thread(_decode_all, definition, chunk)
+            set_running_job(chunk[0].running)
         else:
-            attempts = self._decode(definition, first)
-        set_running_job(first.running)
-        if starting := list(filter(needs_start, attempts)):
+            ready = _decode_all(definition, chunk)
+        if starting := needing_start(ready):
             await sync_to_async(record_starts)(starting)
-        for attempt in attempts:
-            await asend(signals.job_started, definition, context=attempt.context)
-        return attempts
+        if signals.job_started.receivers:
+            for attempt in ready:
+                await asend(signals.job_started, definition, context=attempt.context)
+        return ready
 
-    async def _call(self, definition: JobDefinition, attempts: Sequence[Attempt]) -> Any:
-        begin(attempts)
-        context, get_result = attempts[0].context, self.chain or partial(acall, definition)
-        return _checked(await get_result(context), definition, context)
+    def _call(self, definition: JobDefinition, ready: Chunk) -> Any:
+        begin(ready)
+        context = ready[0].context
+        return acall(definition, context) if self.chain is None else self.chain(context)
 
-    async def _end(
-        self, first: Attempt, outcome_of: _OutcomeOf, error: BaseException | None
-    ) -> None:
-        if first.is_cut_short:
-            await aend_leftovers(first.running)
+    async def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
+        if chunk[0].is_cut_short:
+            await aend_leftovers(chunk[0].running)
             set_running_job(None)
-        self._decide(first, outcome_of, error)
-        await asend_signals(first.together)
+        self._decide(chunk, result, error)
+        await asend_signals(chunk)
+
+
+def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
+    """Return the attempts whose arguments can be decoded. In a chunk, the others fail alone."""
+    if definition.chunk is None:
+        decode(definition, chunk[0])
+        return chunk
+    ready, jobs, outage = [], list[ChunkedJob](), None
+    for attempt in chunk:
+        job = cast(ChunkedJob, attempt.context)
+        if outage is not None and FILE_MARK in attempt.job.payload:
+            # Don't wait for the same storage again: the waits could add up to the timeout.
+            job.end(outage)
+            continue
+        try:
+            decode(definition, attempt)
+        except StorageUnavailable as error:
+            job.end(outage := error)
+        except BaseException as error:
+            job.end(error)
+        else:
+            job.chunk = jobs
+            jobs.append(job)
+            ready.append(attempt)
+    set_running_job(chunk[0].running)
+    return ready
 
 
 def decode(definition: JobDefinition, attempt: Attempt) -> None:
@@ -300,7 +312,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     )
     attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
-    if attempt.acknowledges_early:
+    if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1
 
 
@@ -310,8 +322,5 @@ def _enter(first: Attempt) -> None:
     activate_language(first.job.meta)
 
 
-def _checked(result: Any, definition: JobDefinition, context: JobContext) -> Any:
-    """Return what the middleware has returned, unless that is no success after all."""
-    raise_if_outcome(result)
-    definition.lifecycle.check_success(context)
-    return result
+def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
+    end(chunk, lambda attempt: for_newer_code(attempt, class_path(error), str(error)))

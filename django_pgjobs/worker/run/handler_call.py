@@ -34,7 +34,7 @@ from ...definitions.attempts.timeouts import has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
-from ...outcomes import Cancel, Retry, Snooze, returned_outcome
+from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
 from .connection_cleanup import cancel_queries
 from .origins import create_task
 from .programs import kill_awaited_programs, kill_programs
@@ -236,7 +236,9 @@ def sync_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
     def get_result(context: JobContext) -> Any:
         return call(registry.get(context.name), context)
 
-    return _chain(paths, get_result, is_async=False)
+    if (chain := _chain(paths, get_result, is_async=False)) is None:
+        return None
+    return lambda context: _checked(chain(context), registry, context)
 
 
 def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
@@ -245,7 +247,20 @@ def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
     async def get_result(context: JobContext) -> Any:
         return await _acall_noted(registry.get(context.name), context)
 
-    return _chain(paths, get_result, is_async=True)
+    if (chain := _chain(paths, get_result, is_async=True)) is None:
+        return None
+
+    async def call_chain(context: JobContext) -> Any:
+        return _checked(await chain(context), registry, context)
+
+    return call_chain
+
+
+def _checked(result: Any, registry: Registry, context: JobContext) -> Any:
+    """Return what the middleware has returned, unless that is no success after all."""
+    raise_if_outcome(result)
+    registry.get(context.name).lifecycle.check_success(context)
+    return result
 
 
 def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> GetResult | None:

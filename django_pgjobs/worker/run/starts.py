@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from time import sleep
+from time import perf_counter, sleep
 from typing import Final
 
 from django.db import Error, connections
@@ -17,9 +17,9 @@ from ..attempts import Attempt, Phase
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
-def needs_start(attempt: Attempt) -> bool:
-    """Return whether the worker must record the start before it calls the handler."""
-    return attempt.job.max_attempts == 1 and not attempt.acknowledges_early
+def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
+    """Return the attempts whose start the worker must record before it calls the handler."""
+    return [one for one in attempts if one.job.max_attempts == 1 and not one.acknowledges_early]
 
 
 def record_starts(attempts: Sequence[Attempt]) -> None:
@@ -50,5 +50,6 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
 def begin(attempts: Sequence[Attempt]) -> None:
     """Note that the handler is called next. Raises JobInterrupted if it is too late for that."""
     for attempt in attempts:
-        if not attempt.start(attempt.definition, Phase.RUNNING):
+        attempt.started_at = perf_counter()
+        if not attempt.advance(Phase.RUNNING):
             raise JobInterrupted("The job was requeued before its handler was called.")
