@@ -17,7 +17,6 @@ from contextlib import suppress
 from importlib import import_module
 from io import TextIOWrapper
 from pathlib import Path
-from traceback import walk_stack
 from typing import Any, Final, NoReturn
 
 import django
@@ -27,6 +26,7 @@ from django.core.management import BaseCommand, ManagementUtility
 from .monkey_patches import is_patched
 from .parent_databases import receive_databases, use_databases
 from .process_changes import undo_with
+from .watchdog import frames_of_thread, local_of
 
 #: Describes the entry point to a child, and is set only while that runs.
 _CHILD: Final = "DJANGO_PGJOBS_CHILD"
@@ -125,9 +125,9 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
 def _find_manage_py() -> dict[str, Any] | None:
     """Describe the program that is running the Django command named on its command line."""
     is_command = False
-    for frame, _ in walk_stack(sys._current_frames().get(threading.main_thread().ident or 0)):
+    for frame in frames_of_thread(threading.main_thread().ident):
         if frame.f_code.co_qualname == "ManagementUtility.execute":
-            is_command = any(name in sys.orig_argv for name in frame.f_locals["self"].argv[1:2])
+            is_command = any(name in sys.orig_argv for name in local_of(frame, "self").argv[1:2])
         elif is_command and frame.f_globals.get("__name__") == "__main__":
             # Stop here: a debugger or profiler may be further out.
             return _describe(frame.f_globals) if "__file__" in frame.f_globals else None

@@ -137,23 +137,51 @@ class StallDetector:
         return self._checks > self._limit
 
 
-def frame_of_thread(ident: int | None) -> FrameType | None:
-    """Return a thread's innermost frame, or None if the thread is not running."""
-    # Python 3.11 can deadlock if it collects garbage during this call.
+@contextmanager
+def reading_frames() -> Iterator[None]:
+    """Make it safe to read ``f_back``, ``f_locals`` and ``cr_frame`` of code in another thread.
+
+    Python 3.11 may collect garbage as it creates these objects. A finalizer then lets the other
+    thread return from the call, and Python reads freed memory, or deadlocks.
+    """
     with _pausing_gc:
-        if pauses := sys.version_info < (3, 12) and gc.isenabled():
-            gc.disable()
+        pauses = sys.version_info < (3, 12) and gc.isenabled()
         try:
-            return sys._current_frames().get(ident or 0)
+            if pauses:
+                gc.disable()
+            yield
         finally:
             if pauses:
                 gc.enable()
 
 
+def frames_of_thread(ident: int | None) -> list[FrameType]:
+    """Return a thread's frames, innermost first. There are none if it is not running."""
+    with reading_frames():
+        return list(_outward(sys._current_frames().get(ident or 0)))
+
+
+def _outward(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+def local_of(frame: FrameType, name: str) -> Any:
+    """Return a variable of a frame in any thread, or None."""
+    with reading_frames():
+        return frame.f_locals.get(name)
+
+
+def format_frames(frames: Iterable[FrameType]) -> str:
+    """Return frames, given outermost first, in the format of a traceback."""
+    lines = [(frame, frame.f_lineno) for frame in frames]
+    return "".join(traceback.StackSummary.extract(lines).format())
+
+
 def stack_of_thread(ident: int | None) -> str:
     """Return a thread's current stack as text, or "" if the thread is not running."""
-    frame = frame_of_thread(ident)
-    return "".join(traceback.format_stack(frame)) if frame is not None else ""
+    return format_frames(reversed(frames_of_thread(ident)))
 
 
 def resident_bytes() -> int:

@@ -31,7 +31,7 @@ from django.db.transaction import Atomic
 
 from ...definitions.attempts.timeouts import MAY_INTERRUPT, interruptible, uninterruptible
 from ..process_changes import once, set_log_record_factory
-from ..watchdog import frame_of_thread
+from ..watchdog import frames_of_thread
 
 #: Seconds between looks at a thread's stack.
 _RETRY_EVERY: Final = 0.005
@@ -91,23 +91,24 @@ class Interrupt:
 
     def _try(self) -> bool:
         target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
-        frame = frame_of_thread(self.thread_id)
-        position = frame and frame.f_lasti
-        if frame is None or not self.is_wanted():
+        if not (frames := frames_of_thread(self.thread_id)):
             return True
-        if not _is_safe(frame):
+        position = frames[0].f_lasti
+        if not self.is_wanted():
+            return True
+        if not _is_safe(frames):
             return False
         # The thread may have run meanwhile. It can't between reading f_lasti and the call.
         if not _HAS_GIL or (
-            frame_of_thread(self.thread_id) is frame and frame.f_lasti == position
+            frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position
         ):
             _set_async_exception(target, kind)
             return True
         return False
 
 
-def _is_safe(frame: FrameType) -> bool:
-    marks = (MAY_INTERRUPT.get(one.f_code) for one, _ in walk_stack(frame))
+def _is_safe(frames: list[FrameType]) -> bool:
+    frame, marks = frames[0], (MAY_INTERRUPT.get(one.f_code) for one in frames)
     is_allowed = next((mark for mark in marks if mark is not None), True)
     # Python 3.14 can raise between a with statement's call of __enter__() and its block.
     is_entering = opname[frame.f_code.co_code[frame.f_lasti - 2]] == "LOAD_SPECIAL"
@@ -119,7 +120,8 @@ def _hook_log_records() -> None:
     previous = logging.getLogRecordFactory()
 
     def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
-        if (due := _waiting.get(threading.get_ident())) and _is_safe(sys._getframe()):
+        due = _waiting.get(threading.get_ident())
+        if due and _is_safe([frame for frame, _ in walk_stack(sys._getframe())]):
             due.raise_here()
         return previous(*args, **kwargs)
 

@@ -18,7 +18,6 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import Popen
 from time import sleep
-from traceback import walk_stack
 from typing import Any, Final
 from weakref import finalize
 
@@ -26,7 +25,7 @@ from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
 from ...exceptions import JobTimeout, LeaseLost
 from ..process_changes import once, patch
-from ..watchdog import frame_of_thread
+from ..watchdog import frames_of_thread, local_of
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .reporting import log_aside
 from .sharing import find_shared
@@ -91,10 +90,9 @@ def _awaited(job: JobContext) -> list[Any]:
 
 
 def _waits_for(thread_id: int, program: object) -> bool:
-    innermost = frame_of_thread(thread_id)
-    return innermost is not None and any(
-        frame.f_code in _WAITS and frame.f_locals.get("self") is program
-        for frame, _ in walk_stack(innermost)
+    return any(
+        frame.f_code in _WAITS and local_of(frame, "self") is program
+        for frame in frames_of_thread(thread_id)
     )
 
 

@@ -22,6 +22,7 @@ from weakref import WeakValueDictionary
 
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.timeouts import monotonic
+from ..watchdog import reading_frames
 
 #: The middleware in use, which serves all jobs although no module of the project refers to it.
 middleware_in_use: Final[dict[object, object]] = {}
@@ -98,7 +99,8 @@ def _is_opaque(kind: type) -> bool:
 
 def _runs_handler(one: object) -> bool:
     """Return whether this is the task of a handler or a step, which is never shared."""
-    frame = isinstance(one, asyncio.Task) and getattr(one.get_coro(), "cr_frame", None)
+    with reading_frames():
+        frame = isinstance(one, asyncio.Task) and getattr(one.get_coro(), "cr_frame", None)
     name = f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname}" if frame else ""
     return name.startswith(("django_pgjobs.", "asgiref.sync.AsyncToSync."))
 

@@ -8,6 +8,7 @@ import logging
 import os
 import threading
 from asyncio import _get_running_loop, _set_running_loop
+from asyncio.base_subprocess import BaseSubprocessTransport
 from typing import Any, Final
 
 from django.db.backends.signals import connection_created
@@ -56,7 +57,8 @@ def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None
     # Without the fencing token, which would include the attempt's other programs.
     owner = JobContext(id=attempt.job.id, name=attempt.job.job_name)
     # They have no origin yet, because a greenlet doesn't inherit the context variables.
-    for one in gc.get_objects():
+    # gc.get_objects() would also hold tuples that other threads are building, which then fails.
+    for one in gc.get_referrers(*BaseSubprocessTransport.__subclasses__()):
         if issubclass(type(one), asyncio.SubprocessTransport) and vars(one).get("_loop") is loop:
             origins[one.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
     kill_programs(owner)

@@ -12,7 +12,7 @@ from types import CodeType, FrameType
 from typing import Any, Final
 
 from ...definitions.attempts.context import JobContext
-from ..watchdog import frame_of_thread, stack_of_thread
+from ..watchdog import format_frames, frames_of_thread, reading_frames, stack_of_thread
 
 #: The attributes for the frame and the awaited object of coroutines, generators, async generators.
 _KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
@@ -56,8 +56,9 @@ def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
     coroutine = task.get_coro()
     if getattr(coroutine, "cr_running", False):
         return stack_of_thread(thread_id)
-    frames = [(frame, frame.f_lineno) for frame in _frames(coroutine)]
-    return "".join(traceback.StackSummary.extract(frames).format())
+    with reading_frames():
+        frames = list(_frames(coroutine))
+    return format_frames(frames)
 
 
 def _frames(awaited: object) -> Iterator[FrameType]:
@@ -81,7 +82,4 @@ def stack_of_dump(dump: str) -> str:
 
 def is_inside(thread_id: int, *codes: CodeType) -> bool:
     """Return whether a thread is inside a call of a function with one of these codes."""
-    frame = frame_of_thread(thread_id)
-    while frame is not None and frame.f_code not in codes:
-        frame = frame.f_back
-    return frame is not None
+    return any(frame.f_code in codes for frame in frames_of_thread(thread_id))

@@ -1,0 +1,56 @@
+"""Reading the stack of a thread that keeps running."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.fix_workers import ROOT
+
+# Each allocation starts a collection, which lets the other thread run, as a finalizer can.
+PROGRAM = """
+import gc, sys, threading, time, django
+django.setup()
+from django_pgjobs.worker.run.programs import _waits_for
+from django_pgjobs.worker.run.stacks import is_inside
+from django_pgjobs.worker.watchdog import stack_of_thread
+
+def narrow(depth):
+    return narrow(depth - 1) if depth else time.sleep(0)
+
+def wide(depth, a="a", b="b", c="c", d="d", e="e", f="f", g="g"):
+    return wide(depth - 1) if depth else time.sleep(0)
+
+def work():
+    while True:
+        narrow(10), wide(10)
+
+def switch_threads(phase, info):
+    if phase == "start" and threading.current_thread() is not thread:
+        time.sleep(0.00001)
+
+thread = threading.Thread(target=work, daemon=True)
+thread.start()
+while not is_inside(thread.ident, work.__code__):
+    pass
+gc.freeze()
+gc.callbacks.append(switch_threads)
+gc.set_threshold(1)
+for _ in range(50):
+    assert is_inside(thread.ident, work.__code__)
+    assert not _waits_for(thread.ident, None)
+    assert "in work" in stack_of_thread(thread.ident)
+gc.callbacks.clear()
+print("collecting" if gc.isenabled() else "paused")
+"""
+
+
+@pytest.mark.process
+def test_a_garbage_collection_does_not_corrupt_the_stack_that_is_being_read():
+    done = subprocess.run(
+        [sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, check=False
+    )
+
+    assert (done.returncode, done.stdout) == (0, "collecting\n"), done.stderr
