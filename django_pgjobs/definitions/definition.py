@@ -164,6 +164,11 @@ class JobDefinition:
         return get_settings().default_timeout if self._takes_default_timeout else self.timeout
 
     @property
+    def runs_at_most_once(self) -> bool:
+        """Whether this is a Celery task that is acknowledged early. Kept for compatibility."""
+        return self.is_foreign and self.max_attempts == 1
+
+    @property
     def takes_context(self) -> bool:
         """Whether the handler's first parameter is a JobContext."""
         return self.context_parameter is not None
