@@ -9,7 +9,12 @@ from typing import Any, Final
 import psycopg
 
 from ..store.maintenance.database_state import inspect_server, inspect_tables, write_database_state
-from ..store.maintenance.partitions import PARTITIONED, list_partitions
+from ..store.maintenance.partitions import (
+    PARTITIONED,
+    has_large_default,
+    list_partitions,
+    measure_defaults,
+)
 from ..store.maintenance.upkeep import read_clock
 from .partitions import missing_days
 from .service import Report
@@ -30,7 +35,9 @@ class Inspector:
         # Written first and separately: it identifies the session whose lock may fail the rest.
         write_database_state(connection, inspect_server(connection))
         tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))
-        write_database_state(connection, tables)
+        used = [table for table, size in measure_defaults(connection).items() if size]
+        large = [table for table in used if has_large_default(connection, table=table)]
+        write_database_state(connection, tables | {"large_defaults": large})
         return Report()
 
 
@@ -43,4 +50,7 @@ def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
         for table in PARTITIONED
         for day in missing_days(list_partitions(connection, table=table), now, _MAX_DAYS)
     ]
+    if today + timedelta(days=1) not in missing:
+        # Maintenance is back, and may have left today's rows in the DEFAULT partition.
+        missing = [day for day in missing if day != today]
     return min(((day - today).days - 1 for day in missing), default=_MAX_DAYS)

@@ -29,11 +29,14 @@ from ..store.maintenance.partitions import (
     detach_partition,
     drop_partition,
     find_default,
+    has_large_default,
     list_default_days,
     list_exposed,
     list_partitions,
     list_publications,
+    partition_for,
     protect_partition,
+    remove_default_day,
 )
 from ..store.maintenance.upkeep import (
     lock_expired_history,
@@ -82,8 +85,8 @@ class Partitioner:
         now = read_clock(connection).now
         changed: list[str] = []
         locked: set[str] = set()
-        # Past days come last, because moving their rows may hit the statement timeout.
-        for change, table in product((self._change_due, _create_past), PARTITIONED):
+        # Past days come last, because the search for them may hit the statement timeout.
+        for change, table in product((self._change_due, self._change_past), PARTITIONED):
             try:
                 # Each try makes job completions wait, so one lock timeout per table is enough.
                 if table not in locked:
@@ -105,13 +108,35 @@ class Partitioner:
             protect_partition(connection, name, lock_timeout=LOCK_TIMEOUT)
             yield name
         for partition in past_retention(partitions, now, self.retention):
-            if table == "jobs_completed":
-                _keep_dependencies(connection, partition)
+            _keep_dependencies(connection, table, partition)
             if self.detaches:
                 detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
             else:
                 drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
             yield partition.name
+
+    def _change_past(
+        self, connection: psycopg.Connection[Any], table: str, now: datetime
+    ) -> Iterator[str]:
+        """Move the days that maintenance missed, or if they are large, remove the expired ones."""
+        today = now.astimezone(UTC).date()
+        days = [day for day in list_default_days(connection, table=table) if day < today]
+        if not days:
+            return
+        is_large = has_large_default(connection, table=table)
+        for day in _uncovered(list_partitions(connection, table=table), days):
+            if not is_large:
+                yield from _create(connection, table, day, now)
+            elif past_retention([missed := partition_for(table, day)], now, self.retention):
+                _keep_dependencies(connection, table, missed)
+                remove_default_day(
+                    connection,
+                    table=table,
+                    day=day,
+                    archives=self.detaches,
+                    lock_timeout=LOCK_TIMEOUT,
+                )
+                yield missed.name
 
     def _may_run_ddl(self, connection: psycopg.Connection[Any]) -> bool:
         if self.ddl is not None:
@@ -238,6 +263,9 @@ def _create(
     connection: psycopg.Connection[Any], table: str, day: date, now: datetime
 ) -> list[str]:
     has_begun = day <= now.astimezone(UTC).date()
+    if has_begun and has_large_default(connection, table=table):
+        # Jobs could not finish while its rows move.
+        return []
     try:
         name = create_partition(
             connection, table=table, day=day, lock_timeout=LOCK_TIMEOUT, has_begun=has_begun
@@ -255,17 +283,12 @@ def _create(
     return []
 
 
-def _create_past(connection: psycopg.Connection[Any], table: str, now: datetime) -> Iterator[str]:
-    """Create partitions for days that maintenance missed, whose rows would never be dropped."""
-    today = now.astimezone(UTC).date()
-    days = [day for day in list_default_days(connection, table=table) if day < today]
-    missing = _uncovered(list_partitions(connection, table=table), days) if days else []
-    for day in missing:
-        yield from _create(connection, table, day, now)
-
-
-def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition) -> None:
+def _keep_dependencies(
+    connection: psycopg.Connection[Any], table: str, partition: Partition
+) -> None:
     """Delete the records of a partition's jobs, and save the outcomes that other jobs need."""
+    if table != "jobs_completed":
+        return
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
     delete_dependencies(connection, **bounds)
     keep_parents(connection, **bounds)

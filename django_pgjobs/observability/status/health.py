@@ -182,7 +182,7 @@ class Symptoms:
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *map(unsynced_schedules_problem, self.unsynced),
             *problems_of_breakers(self.breakers, self.held, backlog.failures),
-            *problems_of_partitions(self.strays, self.vitals),
+            *problems_of_partitions(self.strays, self.vitals, self.database),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
             *problems_of_clock(self.stalls),

@@ -225,14 +225,17 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
     )
 
 
-def problems_of_partitions(strays: Mapping[str, int | None], vitals: Vitals) -> Iterator[Problem]:
+def problems_of_partitions(
+    strays: Mapping[str, int | None], vitals: Vitals, database: DatabaseState | None
+) -> Iterator[Problem]:
     """Yield a problem for each table whose default partition is missing or should be empty."""
     missing = key_of(Kind.DATABASE, "partitions")
     cause = missing if vitals.leader_id else Kind.MAINTENANCE
+    large = database.large_defaults if database else []
     for table, rows in strays.items():
         if rows is None:
             yield _strays_of(table, rows)
-        elif rows and get_settings().maintenance_ddl is not False:
+        elif rows and table not in large and get_settings().maintenance_ddl is not False:
             problem = _strays_of(table, counted(rows, has_more=rows >= STRAYS_AT_MOST))
             yield replace(problem, cause=cause, alert_key=missing, grace=_PARTITIONS_GRACE)
 

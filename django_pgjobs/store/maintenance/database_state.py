@@ -145,6 +145,7 @@ class DatabaseState(ServerState):
         without_default: the history tables that lack a DEFAULT partition.
         invalid_indexes: the indexes that are marked invalid, so that no query uses them.
         payload_bytes: the 95th percentile of argument size among the newest 1,000 jobs.
+        large_defaults: those whose DEFAULT partition keeps its rows until they expire.
         exposed_partitions: the partitions that lack their parent's row-level security.
     """
 
@@ -155,6 +156,7 @@ class DatabaseState(ServerState):
     invalid_indexes: list[str]
     payload_bytes: int
     exposed_partitions: list[str] = field(default_factory=list)
+    large_defaults: list[str] = field(default_factory=list)
 
 
 def inspect_server(connection: Executor) -> dict[str, Any]:

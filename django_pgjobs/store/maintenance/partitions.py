@@ -21,6 +21,12 @@ from ..monitoring.server import read_schema_owner
 #: The partitioned tables and their partition keys.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
 
+#: About 10,000 jobs with small arguments, which move in a fraction of a second.
+_MOST_BYTES_MOVED: Final = 2_000_000
+
+#: How much of a DEFAULT partition one statement reads while it deletes an expired day.
+_PAGES_AT_ONCE: Final = 500
+
 
 @dataclass(frozen=True, slots=True)
 class Partition:
@@ -74,6 +80,24 @@ def measure_defaults(connection: Executor) -> dict[str, int | None]:
 
 def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
     """Count the rows of ``table`` whose day has no partition, up to ``limit``."""
+    query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} LIMIT {}) AS netted")
+    ((rows,),) = connection.execute(query.format(_default_rows(connection, table), limit))
+    return int(rows)
+
+
+def has_large_default(connection: psycopg.Connection[Any], *, table: str) -> bool:
+    """Return whether the DEFAULT partition of ``table`` has too much to move under a lock."""
+    # A running total, so that the scan ends at the limit.
+    query = sql.SQL(
+        "SELECT EXISTS (SELECT FROM (SELECT sum(pg_column_size(stray.*)) "
+        "OVER (ROWS UNBOUNDED PRECEDING) AS bytes FROM {}) AS totals WHERE bytes > {})"
+    )
+    rows = _default_rows(connection, table)
+    ((is_large,),) = connection.execute(query.format(rows, _MOST_BYTES_MOVED))
+    return bool(is_large)
+
+
+def _default_rows(connection: psycopg.Connection[Any], table: str) -> sql.Composed:
     # Query the parent, because a partition may be closed to other roles. Selecting only the
     # gaps between the daily partitions lets the planner prune all of them.
     column = sql.Identifier(PARTITIONED[table])
@@ -81,12 +105,8 @@ def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit
         sql.SQL("{0} >= {1} AND {0} < {2}").format(column, *gap)
         for gap in _gaps(list_partitions(connection, table=table))
     ]
-    query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} WHERE {} LIMIT {}) AS netted")
     anywhere = sql.SQL(" OR ").join([sql.SQL("false"), *conditions])
-    with connection.cursor() as cursor:
-        cursor.execute(query.format(sql.Identifier(table), anywhere, limit))
-        ((rows,),) = cursor.fetchall()
-    return int(rows)
+    return sql.SQL("{} AS stray WHERE {}").format(sql.Identifier(table), anywhere)
 
 
 def _gaps(partitions: list[Partition]) -> list[tuple[Any, Any]]:
@@ -153,27 +173,63 @@ def create_partition(
         psycopg.errors.DuplicateTable: a table with that name exists but is not attached.
         psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``.
     """
-    name = f"{table}_{day:%Y%m%d}"
-    starts_at = datetime.combine(day, time(), UTC)
-    schema = find_schema(connection, table=table)
-    default = find_default(connection, table=table)
-    names = {
-        "parent": sql.Identifier(schema, table),
-        "default": sql.SQL(default or ""),
-        "partition": sql.Identifier(schema, name),
-        "staging": sql.Identifier(schema, f"{name}_staging"),
-        "check": sql.Identifier(f"{name}_bounds"),
-        "column": sql.Identifier(PARTITIONED[table]),
-        "starts_at": sql.Literal(starts_at.isoformat()),
-        "ends_at": sql.Literal((starts_at + timedelta(days=1)).isoformat()),
-    }
+    names = _names(connection, table, day)
     with _ddl_cursor(connection, lock_timeout) as cursor:
         hold = (_HOLD,) if has_begun else ()
-        attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
-        for command in (*_CREATE, *hold, *attach):
+        has_default = find_default(connection, table=table) is not None
+        attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if has_default else _ATTACH
+        for command in (_CREATE, _BOUND, *hold, *attach):
             cursor.execute(sql.SQL(command).format(**names))
         _match_parent(connection, table, names["partition"])
-    return name
+    return partition_for(table, day).name
+
+
+def remove_default_day(
+    connection: psycopg.Connection[Any],
+    *,
+    table: str,
+    day: date,
+    archives: bool,
+    lock_timeout: timedelta,
+) -> None:
+    """Delete a day's rows from the DEFAULT partition, locking only those.
+
+    With ``archives``, they end up in a table like the one that ``detach_partition`` leaves.
+    """
+    names = _names(connection, table, day)
+    delete = f"{_DELETE_DAY} AND ctid >= {{first}}::tid AND ctid < {{last}}::tid"
+    with _ddl_cursor(connection, lock_timeout) as cursor:
+        if archives:
+            cursor.execute(sql.SQL(_CREATE).format(**names))
+            _match_parent(connection, table, names["partition"])
+            delete = f"WITH old AS ({delete} RETURNING *) INSERT INTO {{partition}} TABLE old"
+        ((pages,),) = cursor.execute(_COUNT_PAGES, [find_default(connection, table=table)])
+        for page in range(0, pages, _PAGES_AT_ONCE):
+            first, last = f"({page},0)", f"({page + _PAGES_AT_ONCE},0)"
+            cursor.execute(sql.SQL(delete).format(first=first, last=last, **names))
+        if archives:
+            _rename_to_archive(connection, Partition(names["partition"].as_string(), None, None))
+
+
+def partition_for(table: str, day: date) -> Partition:
+    """Return the unqualified name and the bounds that the partition for a UTC day has."""
+    starts_at = datetime.combine(day, time(), UTC)
+    return Partition(f"{table}_{day:%Y%m%d}", starts_at, starts_at + timedelta(days=1))
+
+
+def _names(connection: psycopg.Connection[Any], table: str, day: date) -> dict[str, Any]:
+    partition, schema = partition_for(table, day), find_schema(connection, table=table)
+    starts_at, ends_at = str(partition.starts_at), str(partition.ends_at)
+    return {
+        "parent": sql.Identifier(schema, table),
+        "default": sql.SQL(find_default(connection, table=table) or ""),
+        "partition": sql.Identifier(schema, partition.name),
+        "staging": sql.Identifier(schema, f"{partition.name}_staging"),
+        "check": sql.Identifier(f"{partition.name}_bounds"),
+        "is_of_day": _IS_OF_DAY.format(sql.Identifier(PARTITIONED[table]), starts_at, ends_at),
+        "starts_at": starts_at,
+        "ends_at": ends_at,
+    }
 
 
 def list_exposed(connection: Executor, *, table: str) -> list[str]:
@@ -231,17 +287,24 @@ def detach_partition(
         # CONCURRENTLY is not possible while there is a DEFAULT partition.
         detach = sql.SQL("ALTER TABLE {} DETACH PARTITION {}")
         cursor.execute(detach.format(sql.Identifier(table), quoted))
-        name = name_archive(connection, partition)
-        cursor.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(quoted, sql.Identifier(name)))
+        _rename_to_archive(connection, partition)
 
 
-# LIKE copies the CHECK constraints; the primary key and the indexes come with ATTACH. The
-# CHECK on the bounds saves ATTACH a scan under its lock.
+def _rename_to_archive(connection: psycopg.Connection[Any], partition: Partition) -> None:
+    old, new = sql.SQL(partition.name), sql.Identifier(name_archive(connection, partition))
+    connection.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(old, new))
+
+
+# LIKE copies the CHECK constraints; the primary key and the indexes come with ATTACH.
 _CREATE: Final = (
-    "CREATE TABLE {partition} (LIKE {parent} INCLUDING DEFAULTS INCLUDING CONSTRAINTS)",
-    "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK "
-    "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
+    "CREATE TABLE {partition} (LIKE {parent} INCLUDING DEFAULTS INCLUDING CONSTRAINTS)"
 )
+_IS_OF_DAY: Final = sql.SQL("{0} >= {1}::timestamptz AND {0} < {2}::timestamptz")
+# Saves ATTACH a scan under its lock.
+_BOUND: Final = "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK ({is_of_day})"
+_DELETE_DAY: Final = "DELETE FROM {default} WHERE {is_of_day}"
+_COUNT_PAGES: Final = "SELECT pg_relation_size(%s::regclass) / current_setting('block_size')::int"
+_HAS_ROW_SECURITY: Final = "SELECT 1 FROM pg_class WHERE oid = %s::regclass AND relrowsecurity"
 _PROTECT: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
 _HOLD: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
 # Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
@@ -249,9 +312,7 @@ _HOLD: Final = "LOCK TABLE ONLY {parent} IN ACCESS EXCLUSIVE MODE"
 _TAKE_OUT: Final = (
     "CREATE UNLOGGED TABLE {staging} (LIKE {parent})",
     "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE",
-    "WITH moved AS (DELETE FROM {default} WHERE {column} >= {starts_at}::timestamptz "
-    "AND {column} < {ends_at}::timestamptz RETURNING *) INSERT INTO {staging} "
-    "SELECT * FROM moved",
+    "WITH moved AS (" + _DELETE_DAY + " RETURNING *) INSERT INTO {staging} TABLE moved",
 )
 _PUT_BACK: Final = ("INSERT INTO {partition} SELECT * FROM {staging}", "DROP TABLE {staging}")
 _ATTACH: Final = (
@@ -272,7 +333,7 @@ def _match_parent(
     connection: psycopg.Connection[Any], table: str, partition: sql.Composable
 ) -> None:
     """Give a new partition the parent's row-level security, and its owner, who runs migrations."""
-    if list_exposed(connection, table=table):
+    if connection.execute(_HAS_ROW_SECURITY, [table]).fetchall():
         connection.execute(_PROTECT.format(partition))
     if tables := read_schema_owner(connection):
         command = sql.SQL("ALTER TABLE {} OWNER TO {}")
