@@ -9,6 +9,7 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
+from ..store.children import record_needs
 from ..store.enqueue import NewJob, find_unfinished
 from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
 from .enqueued import Batch, EnqueuedJob
@@ -57,5 +58,6 @@ def _add_callback(
     # An insert would wait, out of key order, for a transaction that is replacing the duplicate.
     elif job.shared_key and not job.new_batch_id and (found := find_unfinished(connection, [job])):
         check_members(connection, [(found[0].id, job)])
+        record_needs(connection, [(found[0].id, job)])
     else:
         enqueue_one(job)

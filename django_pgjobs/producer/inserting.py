@@ -11,6 +11,7 @@ from typing import Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..store.children import record_needs
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
 from ..store.failures import noting_failure
 from ..store.keys import find_sharers, share_keys
@@ -39,6 +40,7 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list
     if not jobs:
         return []
     enqueued = _find_or_insert(connection, jobs)
+    rely_on_existing(connection, enqueued, jobs)
     pairs = zip(enqueued, jobs, strict=True)
     linked = [
         (one.id, job) for one, job in pairs if one.created and (job.is_linked or job.shared_key)
@@ -49,6 +51,15 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list
         share_keys(connection, shared)
     wake_for(connection, [job for job in jobs if not job.dependencies])
     return enqueued
+
+
+def rely_on_existing(
+    connection: BaseDatabaseWrapper, enqueued: Sequence[EnqueuedJob], jobs: Sequence[NewJob]
+) -> None:
+    """Keep the jobs that stand in for new ones from being cancelled with their workflows."""
+    pairs = zip(enqueued, jobs, strict=True)
+    if found := [(one.id, job) for one, job in pairs if not one.created and one.id]:
+        record_needs(connection, found)
 
 
 def _find_or_insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

@@ -30,8 +30,8 @@ def encode_meta(
     """
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         own = {**own, TRACE_KEY: headers}
-    if (parent := running_job()) is not None and (workflows := _workflows_of(parent)):
-        own = {**own, "workflows": workflows}
+    if (parent := running_job()) is not None:
+        own = {**own, **_lineage(parent)}
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (own or options.tags or options.meta or conf.meta_processors or keeps_language):
         # The common case.
@@ -54,10 +54,20 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
     return None if changed is None else encode(changed)
 
 
-def _workflows_of(parent: JobContext) -> list[str]:
-    """Return the ids of the workflows whose children include the jobs that ``parent`` enqueues."""
-    own = [] if parent._journal is None else [str(parent.id)]
-    return [*claimed_meta(parent).get("workflows", ()), *own][-_ANCESTORS_AT_MOST:]
+def _lineage(parent: JobContext) -> dict[str, list[str]]:
+    """Return what links the jobs that ``parent`` enqueues to workflows: see children.sql."""
+    inherited, own = claimed_meta(parent), [str(parent.id)]
+    outer = inherited.get("workflows", [])
+    if not (workflows := outer if parent._journal is None else outer + own):
+        return {}
+    ancestors = inherited.get("ancestors", []) + own if outer else []
+    del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]
+    lineage = {
+        "workflows": workflows[-_ANCESTORS_AT_MOST:],
+        "ancestors": ancestors,
+        "overruled": inherited.get("overruled", []),
+    }
+    return {name: values for name, values in lineage.items() if values}
 
 
 def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:

@@ -7,16 +7,18 @@ this at any time, and may die halfway: the maintenance process rechecks the gate
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from .. import signals
 from ..gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
+from ..states import JobStatus
 from ..store.administer import CancelledJob, cancel_jobs
+from ..store.children import check_children
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
-from ..store.keys import hand_over_dependents
+from ..store.keys import hand_over_dependents, lock_duplicates
 from .dependents import unblock_dependents
 
 #: The most gates to check in one call.
@@ -61,3 +63,21 @@ def cancel_superseded(
     reasons = [f"Superseded by {name}." for name in names]
     cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids) if ids else []
     return cancelled, [gate for job in jobs for gate in job.gates]
+
+
+def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
+    """Lock jobs without waiting, and map those that are to be cancelled to their workflows."""
+    # The check follows the lock, or it could miss a request that has just debounced into the job.
+    return check_children(connection, lock_duplicates(connection, ids))
+
+
+def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[CancelledJob]:
+    """Apply earlier calls of ``cancel(children=True)`` to jobs, unless they are locked."""
+    with open_transaction(connection):
+        children = lock_children(connection, ids)
+        superseded, _ = cancel_superseded(connection, list(children))
+        reasons = [f"Cancelled with its workflow, job {one}." for one in children.values()]
+        found = superseded + cancel_jobs(connection, list(children), reason=reasons)
+    if ended := [job.id for job in found if job.status != JobStatus.RUNNING]:
+        signals.jobs_cancelled.send_robust(None, job_ids=ended, reason="cancelled")
+    return found

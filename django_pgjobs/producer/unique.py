@@ -16,7 +16,7 @@ from ..store.enqueue import KeyPolicy, NewJob
 from ..store.gates.dependencies import Dependency
 from .debounce import enqueue_debounced
 from .enqueued import EnqueuedJob, handle_of
-from .inserting import insert_jobs
+from .inserting import insert_jobs, rely_on_existing
 from .key_order import Attempt, in_key_order
 from .meta import meta_with_order
 from .options import EnqueueOptions
@@ -137,6 +137,8 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     for write in (_enqueue_dependents, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
         some = {key: job for key, job in merged.items() if _writer_of(job) is write}
         found.update(zip(some, write(connection, list(some.values())), strict=True))
+    ruled = {key: job for key, job in merged.items() if job.key_policy}
+    rely_on_existing(connection, [found[key] for key in ruled], list(ruled.values()))
     first = {key: index for index, key in reversed(list(enumerate(keys)))}
     return [
         _handle(found[key], job, is_first=first[key] == index)

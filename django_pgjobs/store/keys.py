@@ -208,14 +208,14 @@ def keep_keys(
 
 def keep_latest(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId]) -> None:
     """Record that these jobs supersede all earlier ones with their keys."""
-    policy = KeyPolicy(period=_redrivable_for())
+    policy = KeyPolicy(period=redrivable_for())
     if kept := [replace(job, key_policy=policy) for job in jobs]:
         keep_keys(connection, kept, ids, gates=[key_gate(job) for job in jobs])
 
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
     """Like ``keep_latest``, for jobs that are starting. See sql/keys/keep_debounced.sql."""
-    execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": _redrivable_for()})
+    execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": redrivable_for()})
 
 
 def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetime) -> list[JobId]:
@@ -236,7 +236,8 @@ def prune_keys(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
 
 
-def _redrivable_for() -> timedelta:
+def redrivable_for() -> timedelta:
+    """Return how long a job can be redriven after it has finished."""
     # The history is deleted in whole days.
     return (get_settings().history_retention or LONGEST_DURATION) + timedelta(days=2)
 

@@ -23,6 +23,7 @@ from ..conf import PgJobsSettings
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
 from ..definitions.retries import longest_backoff
+from ..maintenance.children import sweep_children
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
 from ..maintenance.unblocking.breakers import BreakerKeeper
@@ -123,6 +124,7 @@ class InlineWorker(Worker):
         for attempt in lost:
             signals.attempt_lost.send_robust(Reaper, attempt=attempt)
         Expirer.report(expire_jobs(connection, limit=_ALL, now=now))
+        sweep_children(connection, limit=_ALL)
         end_pauses(connection)
         stage_jobs(connection, limit=_ALL, now=now)
 

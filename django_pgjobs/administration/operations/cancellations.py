@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from datetime import timedelta
 from functools import partial
 from itertools import chain
+from secrets import token_urlsafe
 from time import monotonic, sleep
 from typing import Final
 
@@ -13,15 +15,17 @@ from django.db import transaction
 
 from ... import signals
 from ...conf import get_connection
-from ...models import ActiveJob
-from ...producer.unblocking import cancel_superseded
+from ...producer.unblocking import cancel_superseded, lock_children
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
+from ...store.children import check_children, list_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
+from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
+from ..access.tenants import tenants_of
 from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter
 from .reasons import as_reason, attribution
@@ -33,6 +37,9 @@ CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 #: Seconds that a cancellation waits for a redrive, and between its tries.
 _REDRIVE_TIMEOUT: Final = 10.0
 _PAUSE: Final = 0.05
+
+#: When to look once more for late children: a shard can't tell when another one's attempt ends.
+_LAST_SWEEP: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +75,10 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
     answers = _outlast_redrives(
         within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)
     )
+    return _report(wanted, answers)
+
+
+def _report(wanted: Iterable[JobId], answers: dict[JobId, CancelledJob]) -> Cancellation:
     cancelled = [i for i in answers if answers[i].status != JobStatus.RUNNING]
     if ended := [i for i in cancelled if not answers[i].had_ended]:
         send_cancelled(ended)
@@ -137,19 +148,35 @@ def iter_cancellations(
 
 
 def cancel_with_children(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
-    """Cancel jobs, and then their unfinished children. Raises as ``cancel`` does."""
+    """Cancel jobs and their children, including later ones. Raises as ``cancel`` does."""
     done = cancel(actor, ids, reason=reason)
     named = [*done.cancelled, *done.requested, *done.skipped]
+    token, tenants = token_urlsafe(6), tenants_of(actor)
     with on_shard(None):
-        found = ask_each(lambda: within_reach(actor, named)).values()
-        workflows = [str(pk) for pk in chain(*found)]
-        # No index has the link, because every job would pay for it.
-        children = ActiveJob.objects.filter(meta__workflows__has_any_keys=workflows)
-        # An event reports what has already happened.
-        children = children.exclude(job_name__startswith="django_pgjobs.outbox.")
+        found = ask_each(lambda: find_known_ids(get_connection(), within_reach(actor, named)))
+        workflows = sorted(set(chain(*found.values())))
 
         def cancel_children() -> Cancellation:
-            others = children.exclude(pk__in=named).values_list("pk", flat=True)
-            return cancel(actor, within_reach(actor, [*map(JobId, others)]), reason=reason)
+            connection = get_connection()
+            # The request comes first, so that no child can start unseen after the search.
+            request_cancellation(connection, workflows, token=token, tenants=tenants)
+            schedule_sweeps(connection, delay=_LAST_SWEEP)
+            others = sorted(set(list_children(connection, workflows)) - set(named))
+            result = _cancel_children(actor, within_reach(actor, others), reason)
+            schedule_sweeps(connection, done.requested + result.requested)
+            return result
 
         return Cancellation.sum([done, *ask_each(cancel_children).values()])
+
+
+def _cancel_children(actor: Actor, ids: list[JobId], reason: str) -> Cancellation:
+    """Cancel children, except those that another enqueue relies on."""
+    connection, reason = get_connection(), as_reason(reason)
+    text = attribution("Cancelled", actor, reason)
+
+    def cancel_unlocked(missing: list[JobId]) -> list[CancelledJob]:
+        with transaction.atomic(using=connection.alias):
+            return _cancel(actor, list(lock_children(connection, missing)), text, reason)
+
+    wanted = list(check_children(connection, ids))
+    return _report(wanted, retry_locked(wanted, cancel_unlocked))

@@ -79,7 +79,7 @@ returned AS (
         @redriven_key(found),
         found.group_key,
         found.payload,
-        found.meta - 'former_key' - 'outages' - 'prepaid',
+        @overruling(found, found.meta - 'former_key' - 'outages' - 'prepaid'),
         found.batch_id,
         found.claims,
         found.generation + 1,

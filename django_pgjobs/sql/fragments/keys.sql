@@ -20,9 +20,9 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 -- superseded_gate(): gate_names.SUPERSEDED.
 (@KEY_GATE || 'superseded')
 
--- indexed_holder(tenant, name, key): the id of the job that has a key in the unique index, or null.
+-- indexed_holder(tenant, name, key): the `id` and `meta` of the job that has a key in the unique index.
 -- Unless the key is shared, this is its unfinished_holder, and much cheaper to plan.
-(SELECT one.id FROM jobs_active AS one WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key)
+(SELECT one.id, one.meta FROM jobs_active AS one WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key)
 
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
 -- A job that only shares the key doesn't count while it is uncertain that it will run. Of several, it is the
@@ -34,7 +34,7 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
         max(holder.id)
     ) AS id
     FROM (
-        @indexed_holder(@tenant, @name, @key)
+        SELECT indexed.id FROM @indexed_holder(@tenant, @name, @key) AS indexed
         UNION ALL
         SELECT one.job_id FROM job_places AS one WHERE one.gate = @key_gate(@tenant, @name, @key)
     ) AS twin

@@ -13,7 +13,7 @@ WITH gone AS MATERIALIZED (
             SELECT jobs_active.id
             FROM jobs_active
             WHERE jobs_active.id = job_keys.job_id
-                AND NOT @has_started(jobs_active)
+                AND (NOT @has_started(jobs_active) OR starts_with(job_keys.job_name, @need_prefix()))
         ) IS NULL
     ORDER BY job_keys.expires_at
     LIMIT %(limit)s::integer

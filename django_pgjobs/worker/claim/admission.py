@@ -24,7 +24,9 @@ from psycopg import errors
 
 from ...definitions.registry import Registry
 from ...gate_names import BREAKER, GROUP, SUPERSEDED
+from ...producer.unblocking import cancel_late_children
 from ...store.breakers import check_breakers
+from ...store.children import check_children
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
 from ...store.gates.admission import (
@@ -141,6 +143,7 @@ class Admission:
         self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency."""
+        jobs = self._without_late_children(connection, jobs)
         refusals = self._ask(connection, jobs)
         if self._reach:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
@@ -155,6 +158,19 @@ class Admission:
             if starting := [job_id for job_id in debounced if job_id not in refusals]:
                 keep_debounced(connection, starting)
         return admitted
+
+    def _without_late_children(
+        self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
+    ) -> list[ClaimedJob]:
+        """Cancel the children that ``cancel(children=True)`` couldn't see. Return the rest."""
+        children = {job.id: job for job in jobs if job.meta and '"workflows"' in job.meta}
+        if not children or not (late := check_children(connection, children)):
+            return jobs
+        # Undo the claims first, so that the jobs end without an attempt.
+        refusals = {job_id: Refusal(job_id, None) for job_id in late}
+        self._block_jobs(connection, [children[job_id] for job_id in late], refusals)
+        cancel_late_children(connection, late)
+        return [job for job in jobs if job.id not in late]
 
     def _surplus(
         self, jobs: Sequence[ClaimedJob], refusals: Container[JobId]
