@@ -29,8 +29,10 @@ def set_up_django() -> None:
 
 def add_scheme() -> None:
     """Let kombu accept ``pgjobs://`` as a broker URL, if the project uses Celery."""
-    # A project that names its app may not have imported it yet.
-    if sys.modules.get("kombu") is not None or (get_settings().celery_app and find_spec("kombu")):
+    # A project that names its app or the URL may not have imported the app yet.
+    if sys.modules.get("kombu") is not None or (
+        (_is_url_configured() or get_settings().celery_app) and find_spec("kombu")
+    ):
         import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
 
 
@@ -44,13 +46,23 @@ def uses_transport(app: Any) -> bool:
     """Return whether an app sends its tasks to the job tables."""
     if app.conf.broker_transport:
         return is_transport(app.conf.broker_transport)
-    return str(app.conf.broker_write_url).startswith(f"{SCHEME}://")
+    return _is_our_url(app.conf.broker_write_url)
 
 
 def is_transport_in_settings() -> bool:
     """Return whether Django's settings name the transport, with or without a namespace."""
     names = ("CELERY_BROKER_TRANSPORT", "BROKER_TRANSPORT")
     return any(is_transport(getattr(settings, name, None)) for name in names)
+
+
+def _is_url_configured() -> bool:
+    names = ("CELERY_BROKER_URL", "CELERY_BROKER_WRITE_URL", "BROKER_URL")
+    urls = (os.environ.get(name) or getattr(settings, name, None) for name in names)
+    return any(map(_is_our_url, urls))
+
+
+def _is_our_url(url: Any) -> bool:
+    return str(url).startswith(f"{SCHEME}://")
 
 
 def find_app() -> Any:
@@ -64,7 +76,7 @@ def find_app() -> Any:
         app = import_string(conf.celery_app)
         return app if uses_transport(app) or not conf.celery_queues else None
     app = _find_imported_app()
-    if app is None and is_transport_in_settings():
+    if app is None and (is_transport_in_settings() or _is_url_configured()):
         # Where Celery's documentation puts the app.
         package = os.environ.get("DJANGO_SETTINGS_MODULE", "").partition(".")[0]
         if hasattr(sys.modules.get(package), "__path__") and find_spec(f"{package}.celery"):

@@ -16,6 +16,7 @@ from tests.outbox.conftest import broker  # noqa: F401
 pytestmark = [pytest.mark.thorough, pytest.mark.django_db(transaction=True)]
 
 PROJECT = "tests.celery.switch.project"
+NAMED_APP = json.dumps({"CELERY_APP": f"{PROJECT}.app"})
 STEPS = ("first", "second", "late", "large", "retried", "left", "right", "body")
 
 #: Up to five processes start at once.
@@ -33,7 +34,7 @@ class Site:
         processes.environment |= {
             "SWITCH_REDIS": url,
             "SWITCH_FILE": str(self.file),
-            "PGJOBS_TEST_SETTINGS": json.dumps({"CELERY_APP": f"{PROJECT}.app"}),
+            "PGJOBS_TEST_SETTINGS": NAMED_APP,
         }
 
     def start(self, kind, name, write_url=""):
@@ -47,7 +48,21 @@ class Site:
         if kind == "pgjobs":
             return self.processes.start("pgjobs_worker", "--maintain", durations=durations)
         command = ("--app", PROJECT, "worker", "--without-mingle", "--without-gossip")
-        return self.processes.start(*command, module="celery", durations=durations)
+        return self.processes.start(
+            *command, "-n", f"{name}@shop", module="celery", durations=durations
+        )
+
+    def on(self, url):
+        """Set the variable CELERY_BROKER_URL for the next processes."""
+        self.processes.environment["CELERY_BROKER_URL"] = url
+        return self
+
+    def celery(self, *command):
+        process = self.processes.start("--app", PROJECT, *command, module="celery")
+        assert process.wait(PATIENCE) == 0, process.output()
+
+    def probe(self, name, *command):
+        self.celery(*command, "--destination", f"{name}@shop", "--timeout", str(PATIENCE))
 
     def lines(self):
         return [tuple(line.split()) for line in self.file.read_text().split("\n")[:-1]]
@@ -65,6 +80,13 @@ class Site:
 
     def runs(self):
         return Counter((step, key) for step, key, _ in self.lines() if step != "sent")
+
+    def expected(self, producer=""):
+        keys = [key for key in self.sent() if key.startswith(producer)]
+        return Counter((step, key) for step in STEPS for key in keys)
+
+    def has_run(self, producer):
+        return self.runs() >= self.expected(producer)
 
     def ran_in(self, name):
         """Return the producers whose tasks a worker has run."""
@@ -93,8 +115,44 @@ def site(broker, processes):  # noqa: F811
 
 
 @pytest.mark.parametrize("broker", ["redis"], indirect=True)
-@pytest.mark.parametrize("kind", ["on_tables", "pgjobs"], ids=["celery worker", "pgjobs_worker"])
-def test_every_task_runs_once_across_the_switch_and_back(site, kind):
+def test_the_guides_steps_lose_no_task_and_fail_no_probe(site):
+    site.processes.environment["PGJOBS_TEST_SETTINGS"] = "{}"
+    before, old = site.start("producer", "before"), site.start("celery", "old")
+
+    # The switch.
+    new = site.on("pgjobs://").start("celery", "new")
+    site.processes.environment |= {"PGJOBS_TEST_SETTINGS": NAMED_APP, "SWITCH_PROCESS": "for_jobs"}
+    for_jobs = site.processes.worker("--queues", "default")
+    site.processes.environment["PGJOBS_TEST_SETTINGS"] = "{}"
+    site.celery("call", "note", "--args", '["called-0", "called"]')
+    switched = site.start("producer", "switched")
+    for name in ("old", "new", "switched"):
+        site.wait_for(name)
+    site.probe("new", "inspect", "ping")
+    site.on("").probe("old", "inspect", "ping")
+    stop(before)
+    wait_until(lambda: site.has_run("before") and site.is_redis_empty(), "Redis is drained")
+    stop(old, for_jobs)
+    assert site.is_redis_empty()
+
+    # The way back.
+    again, back = site.start("celery", "again"), site.start("producer", "back")
+    site.wait_for("again")
+    site.probe("again", "status")
+    site.on("pgjobs://").probe("new", "status")
+    stop(switched)
+    site.processes.wait_until_empty(PATIENCE)
+    stop(new, back)
+    wait_until(lambda: site.has_run("back"), "every task has run")
+    stop(again)
+
+    assert site.runs() == site.expected() + Counter([("called", "called-0")])
+    assert (site.ran_in("old"), site.ran_in("again")) == ({"before"}, {"back"})
+    assert site.ran_in("for_jobs") == set()
+
+
+@pytest.mark.parametrize("broker", ["redis"], indirect=True)
+def test_workers_with_another_write_url_hand_their_tasks_over(site):
     before, old = site.start("producer", "before"), site.start("celery", "old")
     site.wait_for("old")
 
@@ -103,7 +161,7 @@ def test_every_task_runs_once_across_the_switch_and_back(site, kind):
     site.wait_for_backlog()
     switched = site.start("producer", "switched", "pgjobs://")
     draining = site.start("celery", "draining", "pgjobs://")
-    ours = site.start(kind, "ours", "pgjobs://")
+    ours = site.start("pgjobs", "ours", "pgjobs://")
     site.wait_for("switched")
     stop(before)
     wait_until(site.is_redis_empty, "Redis is drained")
@@ -115,13 +173,13 @@ def test_every_task_runs_once_across_the_switch_and_back(site, kind):
     stop(ours)
     site.wait_for_backlog()
     back, new = site.start("producer", "back"), site.start("celery", "new")
-    leaving = site.start(kind, "leaving")
+    leaving = site.start("on_tables", "leaving")
     site.wait_for("back")
     stop(switched)
     site.processes.wait_until_empty(PATIENCE)
     stop(leaving, back)
 
-    expected = Counter((step, key) for step in STEPS for key in site.sent())
+    expected = site.expected()
     wait_until(lambda: site.runs() >= expected, "every task has run")
     stop(new)
     assert site.runs() == expected
