@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import socket
 import threading
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from time import monotonic
 from typing import Any, TypeVar
+from uuid import uuid4
 
+from amqp.protocol import queue_declare_ok_t  # type: ignore[import-untyped]
 from celery.exceptions import Reject
 from django import db
 from django.core.exceptions import ImproperlyConfigured
@@ -25,6 +28,7 @@ from . import internals
 from .broker import control, revoking
 from .broker.bus_channel import BusChannel
 from .broker.options import EXCHANGES, ROUTING_EXCHANGES
+from .broker.queues import Declaration, is_served
 from .broker.sending import Outgoing
 from .broker.waiting import guard_results
 from .connections import ONE_RETRY, call_blocking, call_retrying
@@ -61,6 +65,17 @@ def _ask(function: Callable[[], T]) -> T:
 def _job_queue(queue: str) -> str:
     """Return a valid name for a queue of ``worker_direct``, and any other name as it is."""
     return queue.replace("@", ":")[-63:].lstrip("_.:-") if queue.endswith(".dq2") else queue
+
+
+def _count(queue: str) -> int:
+    return _ask(lambda: control.count(_job_queue(queue)))
+
+
+def _refusal(queue: str) -> ImproperlyConfigured:
+    return ImproperlyConfigured(
+        f"Only celery worker can consume {queue!r} through the django-pgjobs transport. To see "
+        "its tasks, use manage.py pgjobs_list."
+    )
 
 
 class Channel(BusChannel):
@@ -113,9 +128,7 @@ class Channel(BusChannel):
                 super().basic_consume(queue, no_ack, *args, **kwargs)
             return
         if (worker := self.connection.worker) is None:
-            raise ImproperlyConfigured(
-                f"Only celery worker can consume {queue!r} through the django-pgjobs transport."
-            )
+            raise _refusal(queue)
         for problem in queue_problems(_job_queue(queue)):
             raise ImproperlyConfigured(problem)
         # As if without acks, so that kombu doesn't restore the messages: they have leases.
@@ -147,15 +160,42 @@ class Channel(BusChannel):
         return self.connection and self.connection.worker
 
     def queue_declare(self, queue: str | None = None, passive: bool = False, **kwargs: Any) -> Any:
-        """Declare a queue. Only a passive declaration, which asks for its length, counts jobs."""
-        declared = super().queue_declare(queue, **kwargs)
-        if not passive:
-            return declared
-        return declared._replace(message_count=_ask(lambda: control.count(str(queue))))
+        """Return a queue's name and length. Every queue exists without being declared."""
+        queue = queue or f"amq.gen-{uuid4()}"
+        if passive or queue in self._subscriptions:
+            return queue_declare_ok_t(queue, self._size(queue), 0)
+        return Declaration(queue, _count)
 
-    def queue_purge(self, queue: str, **kwargs: Any) -> int:
+    def queue_delete(
+        self, queue: str, if_unused: bool = False, if_empty: bool = False, **kwargs: Any
+    ) -> None:
+        """Purge a queue and remove its bindings, unless a condition isn't met."""
+        if not self.is_bus_queue(queue):
+            if if_unused and _ask(lambda: is_served(_job_queue(queue))):
+                return
+            if not if_empty:
+                self._purge(queue)
+        super().queue_delete(queue, if_empty=if_empty, **kwargs)
+
+    def basic_get(self, queue: str, no_ack: bool = False, **kwargs: Any) -> Any:
+        """Return a message of the bus, or None if the queue is empty. Tasks can't be taken."""
+        if not self.is_bus_queue(queue) and self._size(queue):
+            raise _refusal(queue)
+        return super().basic_get(queue, no_ack, **kwargs)
+
+    def _size(self, queue: str) -> int:
+        return len(self._inbox(queue)) if self.is_bus_queue(queue) else _count(queue)
+
+    def _purge(self, queue: str) -> int:
         """Cancel the tasks that are ready to run in a queue, and return their number."""
-        return _ask(lambda: revoking.purge(queue))
+        if not self.is_bus_queue(queue):
+            return _ask(lambda: revoking.purge(_job_queue(queue)))
+        count = len(inbox := self._inbox(queue))
+        inbox.clear()
+        return count
+
+    def _inbox(self, queue: str) -> deque[Any]:
+        return self._subscriptions[queue].inbox if queue in self._subscriptions else deque()
 
 
 class Transport(virtual.Transport):  # type: ignore[misc]
