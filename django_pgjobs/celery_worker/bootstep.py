@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from contextlib import ExitStack
+from functools import partial
 from typing import Any
 
 from celery import bootsteps, signals
@@ -13,6 +15,7 @@ from ..celery import internals
 from ..celery.broker.options import TransportOptions
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
+from ..celery.moving.checks import list_option_problems, log_problems
 from ..celery.transport import BrokerUnavailable
 from ..conf import PgJobsSettings, get_settings
 from ..management.preflight import wait_for_schemas
@@ -45,6 +48,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         # Celery's other steps may wait for the database before this one starts.
         adapt_to_patches()
         self._worker = CeleryWorker(parent)
+        _defer_kills(parent.pool)
         # Not among the transport's own, or kombu would retry a send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)
         if get_settings().encrypt:
@@ -78,6 +82,8 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         # Celery forks whenever it replaces a child.
         isolate_forks()
         if not is_test_run():
+            # Celery runs the system checks, but doesn't show their warnings.
+            log_problems(list_option_problems(app))
             checks = StartupChecks(
                 worker_id=worker.worker_id,
                 options=worker.options,
@@ -104,3 +110,13 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
             if reason is not StopReason.ASKED:
                 internals.terminate_worker(reason.value)
                 self._worker.pool.wake()
+
+
+def _defer_kills(pool: Any) -> None:
+    """Let Celery note why it kills a task before the task ends, or that looks like a crash.
+
+    Only the eventlet pool waits for the end of a task that it kills.
+    """
+    eventlet = sys.modules.get("celery.concurrency.eventlet")
+    if eventlet and isinstance(pool, eventlet.TaskPool):
+        pool.terminate_job = partial(pool.spawn_n, pool.terminate_job)

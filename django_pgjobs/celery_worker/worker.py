@@ -11,6 +11,7 @@ import psycopg
 
 from ..administration.privacy.erased_tasks import SETTLE
 from ..celery import internals
+from ..celery.broker.options import TransportOptions, orders_queues
 from ..celery.broker.revoking import CELERY_WORKER_SUFFIX
 from ..celery.running.definitions import register
 from ..celery.running.settling import SETTLE_QUEUE
@@ -44,9 +45,11 @@ class CeleryWorker(Worker):
 
     def __init__(self, consumer: Any) -> None:
         self._consumer = consumer
+        given = consumer.app.conf.broker_transport_options
+        self._is_sorted = TransportOptions.parse(given).queue_order_strategy == "sorted"
         self.options = options = WorkerOptions(
             queues={SETTLE_QUEUE: 1},
-            is_strict=False,
+            is_strict=orders_queues(given),
             concurrency=1,
             async_concurrency=1,
             process_concurrency=internals.slots_of(consumer),
@@ -55,6 +58,9 @@ class CeleryWorker(Worker):
         self.served = options.served
         self.tasks = _Tasks(consumer)
         super().__init__(options, self.tasks)
+        for feed in self._feeds:
+            # As with Redis, a task's priority outranks the order of the queues.
+            feed.order.compares_priorities = options.is_strict
 
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""
@@ -68,8 +74,9 @@ class CeleryWorker(Worker):
         else:
             self.pool.receivers[queue] = receive
             self._capacity.declare([(queue, PROCESSES)])
+        queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers
         for feed in self._feeds:
-            feed.order.replace([*self.pool.receivers, SETTLE_QUEUE])
+            feed.order.replace([*queues, SETTLE_QUEUE])
         self._wake_claimers()
 
     def _feed_dependencies(self, concurrency: int) -> FeedDependencies:

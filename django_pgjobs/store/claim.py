@@ -235,6 +235,12 @@ def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:
     return fetch_values(connection, "claim/list_queues", {"limit": limit})
 
 
+def read_next_priorities(connection: Executor, queues: list[str]) -> dict[str, int]:
+    """Return the priority of each queue's next job. See sql/claim/read_next_priorities.sql."""
+    params = {"queues": queues, "walked": tenants_walked(1)}
+    return dict(run(connection, "claim/read_next_priorities", params))
+
+
 def poll_queues(
     connection: Executor, *, limit: int
 ) -> tuple[list[str], list[str], timedelta | None]:

@@ -100,6 +100,17 @@ def test_the_text_has_a_row_for_each_task_of_the_configured_app(app, settings):
     assert ["shop.work", "mail", "transaction,", "rate_limit", "(10/m)"] in rows
 
 
+def test_what_applies_to_celery_worker_comes_first(app):
+    add_task(app, rate_limit="10/m", acks_late=True)
+    app.conf.broker_transport_options = {"sentinel_kwargs": {"password": "secret"}}
+
+    first, _, second = run("pgjobs_celery_report", app=APP).partition("pgjobs_worker")
+
+    assert all(word in first for word in ("sentinel_kwargs", "redelivery:", "WorkerLostError"))
+    assert all(word in second for word in ("--queues", "rate_limit:", "shutdown:"))
+    assert "secret" not in first
+
+
 @pytest.mark.parametrize("name", ["nowhere.celery", f"{__name__}:APP", "json"])
 def test_a_name_that_is_no_app_is_an_error(name):
     with pytest.raises(CommandError):

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, fields
 from fnmatch import fnmatchcase
 from functools import cache
 from typing import Any, Final, Self
@@ -22,6 +22,9 @@ PRIORITY_ADVICE: Final = (
     "to 'lowest_first' if you come from Redis, where 0 runs first."
 )
 
+#: The values of ``queue_order_strategy`` in kombu's Redis transport. The first is the default.
+_STRATEGIES: Final = ("round_robin", "priority", "sorted")
+
 
 @dataclass(frozen=True, slots=True)
 class TransportOptions:
@@ -31,11 +34,13 @@ class TransportOptions:
         priorities: ``"highest_first"``, ``"lowest_first"``, or None if the project hasn't said.
         immediate_tasks: Patterns for the names of tasks that don't join the open transaction.
         maintain: Whether ``celery worker`` also runs maintenance.
+        queue_order_strategy: How ``celery worker`` chooses among its queues.
     """
 
     priorities: str | None
     immediate_tasks: tuple[str, ...]
     maintain: bool = True
+    queue_order_strategy: str = _STRATEGIES[0]
 
     @classmethod
     def parse(cls, options: Mapping[str, Any]) -> Self:
@@ -53,7 +58,15 @@ class TransportOptions:
             raise ImproperlyConfigured(
                 f"broker_transport_options['maintain'] must be True or False, not {maintain!r}."
             )
-        return cls(priorities, tuple(names), maintain)
+        return cls(priorities, tuple(names), maintain, _strategy_in(options))
+
+    @classmethod
+    def list_ignored(cls, options: Mapping[str, Any]) -> Iterator[str]:
+        """Yield the keys that have no effect."""
+        known = {field.name for field in fields(cls)}
+        if options.get("queue_order_strategy") not in _STRATEGIES:
+            known.remove("queue_order_strategy")
+        yield from (key for key in options if key not in known)
 
     def is_immediate(self, name: str) -> bool:
         """Return whether a task is sent at once, even if the caller's transaction rolls back."""
@@ -65,6 +78,16 @@ class TransportOptions:
             # Not an error, which would lose a task that is sent only on a rare path.
             _warn_of_priorities()
         return int(priority or 0) * (-1 if self.priorities == "lowest_first" else 1)
+
+
+def orders_queues(options: Mapping[str, Any]) -> bool:
+    """Return whether the options ask for queues to be served in order, instead of in turn."""
+    return _strategy_in(options) != "round_robin"
+
+
+def _strategy_in(options: Mapping[str, Any]) -> str:
+    strategy = options.get("queue_order_strategy")
+    return str(strategy) if strategy in _STRATEGIES else _STRATEGIES[0]
 
 
 @cache

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final
@@ -16,6 +17,8 @@ from ...definitions.registry import registry
 from ...exceptions import InvalidHandler
 from ..broker.options import EXCHANGES, PRIORITY_ADVICE, ROUTING_EXCHANGES, TransportOptions
 from ..loading import find_app, is_transport_in_settings, load_app, uses_transport
+
+logger: Final = logging.getLogger("django_pgjobs.worker")
 
 #: The oldest and the newest version of Celery that the tests have run with.
 _VERSIONS: Final = (5, 5), (5, 7)
@@ -44,7 +47,26 @@ def list_problems() -> list[CheckMessage]:
         *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(app)),
         *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
         *_traps(app),
+        *list_option_problems(app),
     ]
+
+
+def list_option_problems(app: Any) -> list[CheckMessage]:
+    """Return a warning for each of an app's broker options that has no effect."""
+    from .differences import EXPLANATIONS  # noqa: PLC0415
+    from .traps import list_ignored_options  # noqa: PLC0415
+
+    return [
+        Warning(f"{name} has no effect.", EXPLANATIONS["ignored"], id="pgjobs.W046")
+        for name in list_ignored_options(app)
+    ]
+
+
+def log_problems(problems: list[CheckMessage]) -> None:
+    """Log a starting worker's warnings, unless they are silenced."""
+    for problem in problems:
+        if not problem.is_silenced():
+            logger.warning("%s: %s %s", problem.id, problem.msg, problem.hint)
 
 
 def list_worker_problems(app: Any) -> list[CheckMessage]:
@@ -86,7 +108,7 @@ def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
     scheme, is_url, _ = str(conf.broker_write_url).partition("://")
     if is_url and "+" in scheme:
         message = f"A broker URL that starts with {scheme}:// overrides broker_transport."
-        yield message, "Remove broker_url, and the environment variable CELERY_BROKER_URL."
+        yield message, "Set CELERY_BROKER_URL to 'pgjobs://', also in the environment."
     if get_settings().celery_queues:
         message = "PGJOBS['CELERY_QUEUES'] sends jobs to a broker, but its Celery app has none."
         yield message, "Remove that setting."

@@ -19,6 +19,18 @@ from ..broker.sending import MAX_ATTEMPTS
 from ..running.definitions import definition_of, pool_of
 from . import traps
 
+#: The kinds of difference that don't apply to ``celery worker``.
+OF_PGJOBS_WORKER: Final = {
+    "worker": "This applies only to pgjobs_worker. Run celery worker to keep today's behavior.",
+    "rate_limit": "With pgjobs_worker, it applies to all workers together. To keep today's rate, "
+    "multiply it by the number of your Celery workers.",
+    "shutdown": "A stopping pgjobs_worker waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
+    "Celery waits indefinitely. Set it above the run time of your longest task.",
+    "time_limit": "pgjobs_worker has no time limits in threads. Use worker_pool = 'prefork'.",
+    "pool": "pgjobs_worker has threads instead of greenlets. Set their number with --concurrency.",
+    "events": "pgjobs_worker sends no events. Run celery worker for Flower and exporters.",
+}
+
 #: What each kind of difference means, and what to do about it.
 EXPLANATIONS: Final = {
     "unsupported": "This doesn't work without a broker, or not as a job. Change it first.",
@@ -29,21 +41,16 @@ EXPLANATIONS: Final = {
     "eager": "Tasks run in the caller while task_always_eager is on. Make sure that your settings "
     "don't turn it on because the broker's URL is empty.",
     "broker_url": "An add-on finds Redis by the broker's URL, unless it has its own. Set that.",
-    "worker": "This applies only to pgjobs_worker. Run celery worker to keep today's behavior.",
-    "rate_limit": "With pgjobs_worker, it applies to all workers together. To keep today's rate, "
-    "multiply it by the number of your Celery workers.",
-    "redelivery": "If its child process or worker is killed, the task runs again, up to "
-    f"{MAX_ATTEMPTS} times in all, even without reject_on_worker_lost.",
-    "shutdown": "A stopping pgjobs_worker waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
-    "Celery waits indefinitely. Set it above the run time of your longest task.",
+    "ignored": "Only a broker uses it. Remove it after the switch, unless an add-on reads it.",
+    "redelivery": "If the whole worker is killed, the task runs again when its lease expires, up "
+    f"to {MAX_ATTEMPTS} times in all. If only its child process is killed, celery worker fails it "
+    "with WorkerLostError, as on a broker, unless it has reject_on_worker_lost.",
     "throws": "An expected exception makes the job dead, which pgjobs_health and alerts report. "
     "To avoid that, catch it in the task.",
-    "time_limit": "pgjobs_worker has no time limits in threads. Use worker_pool = 'prefork'.",
     "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
     "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
     "search them. Use the JSON serializer without compression.",
-    "pool": "pgjobs_worker has threads instead of greenlets. Set their number with --concurrency.",
-    "events": "pgjobs_worker sends no events. Run celery worker for Flower and exporters.",
+    **OF_PGJOBS_WORKER,
 }
 
 
@@ -140,6 +147,7 @@ def compare_app(app: Any) -> Iterator[Difference]:
     if conf.task_always_eager or hasattr(settings, "CELERY_TASK_ALWAYS_EAGER"):
         yield Difference("eager")
     yield from (Difference("broker_url", name) for name in traps.list_missing_urls(app))
+    yield from (Difference("ignored", name) for name in traps.list_ignored_options(app))
     yield from (Difference("worker", gap) for gap in traps.list_worker_gaps(app))
     yield Difference("worker", "revoke() ignores signal=")
 

@@ -9,6 +9,10 @@ from typing import Any, Final
 from celery.worker.control import Panel
 
 from .. import internals
+from ..broker.options import TransportOptions, orders_queues
+
+#: The options of a ``Queue`` that only a broker applies.
+_QUEUE_OPTIONS: Final = ("expires", "message_ttl", "max_length", "max_length_bytes")
 
 #: What pgjobs_worker does with the signals that it can't send as Celery's worker does.
 _SIGNALS: Final = {
@@ -40,6 +44,17 @@ def list_missing_urls(app: Any) -> Iterator[str]:
         yield "singleton_backend_url"
 
 
+def list_ignored_options(app: Any) -> Iterator[str]:
+    """Yield the names of the broker options that have no effect. Their values may be secret."""
+    for key in TransportOptions.list_ignored(app.conf.broker_transport_options):
+        yield f"broker_transport_options[{key!r}]"
+    for queue in list(app.amqp.queues.values()):
+        names = [name for name in _QUEUE_OPTIONS if getattr(queue, name) is not None]
+        # Every queue has priorities.
+        names += [name for name in queue.queue_arguments or () if name != "x-max-priority"]
+        yield from (f"{name} of the queue {queue.alias or queue.name!r}" for name in names)
+
+
 def list_worker_gaps(app: Any) -> Iterator[str]:
     """Yield what an app uses, and only Celery's own worker provides."""
     for name, effect in _SIGNALS.items():
@@ -60,6 +75,8 @@ def _list_consumer_gaps(app: Any) -> Iterator[str]:
     for queue in list(app.amqp.queues.values()):
         if queue.exchange is not None and queue.exchange.type == "fanout":
             yield f"the broadcast queue {queue.alias or queue.name} isn't consumed"
+    if orders_queues(app.conf.broker_transport_options):
+        yield "queue_order_strategy has no effect"
     if app.conf.worker_direct:
         yield "the queues of worker_direct aren't consumed"
 

@@ -25,7 +25,7 @@ from ...worker.process_changes import undo_with
 from ...worker.run.connection_cleanup import close_connections
 from .. import internals
 from ..connections import keep_connections
-from ..moving.checks import list_worker_problems
+from ..moving.checks import list_worker_problems, log_problems
 from .definitions import pool_of, register
 from .delivery import HOSTNAME, process
 from .logs import set_up_logging
@@ -96,9 +96,9 @@ class CeleryExtension:
             size,
             "--process-concurrency" if pool == PROCESSES else "--concurrency",
         )
-        for problem in list_worker_problems(self._app):
-            if not problem.is_silenced():
-                logger.warning("%s: %s %s", problem.id, problem.msg, problem.hint)
+        if options.queues is None:
+            logger.info("To leave Celery tasks to celery worker, list other queues in --queues.")
+        log_problems(list_worker_problems(self._app))
         self._start()
         signals.celeryd_after_setup.send(HOSTNAME, instance=self._worker, conf=self._app.conf)
         close_connections()

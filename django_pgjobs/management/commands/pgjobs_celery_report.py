@@ -6,7 +6,7 @@ from argparse import ArgumentParser
 from dataclasses import asdict
 from importlib.util import find_spec
 from textwrap import fill
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
@@ -17,6 +17,12 @@ from ..shard_command import PrintingCommand
 
 if TYPE_CHECKING:
     from ...celery.moving.differences import Difference
+
+#: Each heading, and whether its differences apply only to pgjobs_worker.
+_SECTIONS: Final = {
+    "With celery worker:": False,
+    "Only if pgjobs_worker runs tasks, as it does unless --queues leaves theirs out:": True,
+}
 
 
 class Command(PrintingCommand):
@@ -35,7 +41,12 @@ class Command(PrintingCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         if find_spec("celery") is None:
             raise CommandError("There is nothing to report: Celery is not installed.")
-        from ...celery.moving.differences import EXPLANATIONS, compare_app, compare_tasks  # noqa: PLC0415
+        from ...celery.moving.differences import (  # noqa: PLC0415
+            EXPLANATIONS,
+            OF_PGJOBS_WORKER,
+            compare_app,
+            compare_tasks,
+        )
 
         try:
             app = _load_app(options["app"] or get_settings().celery_app)
@@ -51,9 +62,14 @@ class Command(PrintingCommand):
             return
         rows = [(task.name, task.queue, _describe(task.differences)) for task in tasks]
         write_table(self.stdout, ("TASK", "QUEUE", "DIFFERENCES"), rows)
-        self.stdout.write(f"\nAll tasks: {one_line(_describe(general))}\n\n")
-        for kind, text in explained.items():
-            self.stdout.write(fill(f"{kind}: {text}", width=100, subsequent_indent="    "))
+        for heading, is_ours in _SECTIONS.items():
+            section = [kind for kind in explained if (kind in OF_PGJOBS_WORKER) == is_ours]
+            self.stdout.write(f"\n{heading}\n\n")
+            shared = _describe([one for one in general if one.kind in section])
+            lines = [f"All tasks: {one_line(shared)}"] if shared else []
+            lines += [f"{kind}: {explained[kind]}" for kind in section]
+            for line in lines or ["No differences were found."]:
+                self.stdout.write(fill(line, width=100, subsequent_indent="    "))
 
 
 def _load_app(name: str | None) -> Any:

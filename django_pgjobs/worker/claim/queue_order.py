@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
+from math import inf
 from time import monotonic
 from typing import Final
 
@@ -46,6 +47,8 @@ class QueueOrder:
         self._listed_until = 0.0
         self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
         self._is_strict = is_strict
+        #: Whether the queue whose next job has the highest priority goes before all others.
+        self.compares_priorities = False
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
         self._empty_for = EMPTY_FOR
@@ -114,6 +117,10 @@ class QueueOrder:
             ),
         )
 
+    def by_priority(self, queues: list[str], priorities: Mapping[str, int]) -> list[str]:
+        """Sort by the ``priorities`` of their next jobs, then by rank. Empty ones go last."""
+        return sorted(queues, key=lambda one: (-priorities.get(one, -inf), self._ranks[one]))
+
     def prefer(self, queue: str) -> None:
         """Try ``queue`` first in the next claim, unless the order is strict. Thread-safe."""
         self.woken.add(queue)
@@ -175,8 +182,8 @@ class QueueOrder:
 
     def replace(self, queues: Collection[str]) -> None:
         """Serve only these queues, with equal weights. A claim in another thread may go on."""
-        for queue in queues:
-            self._ranks.setdefault(queue, len(self._ranks))
+        for rank, queue in enumerate(queues):
+            self._ranks[queue] = rank
             self._positions.setdefault(queue, self._virtual_time)
             self._empty_until[queue] = 0.0
         self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)

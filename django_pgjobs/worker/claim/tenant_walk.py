@@ -14,7 +14,14 @@ from datetime import timedelta
 from random import Random
 from typing import Final
 
-from ...store.claim import Claim, ClaimedJob, claim_jobs, claim_jobs_of_tenant, list_queues
+from ...store.claim import (
+    Claim,
+    ClaimedJob,
+    claim_jobs,
+    claim_jobs_of_tenant,
+    list_queues,
+    read_next_priorities,
+)
 from ...store.execute import Executor, WorkerId
 from .queue_order import QueueOrder
 
@@ -156,6 +163,8 @@ class TenantWalker:
         if lists_first:
             order.note_listed(list_queues(connection))
         tried = order.candidates()
+        if order.compares_priorities and len(tried) > 1:
+            tried = order.by_priority(tried, read_next_priorities(connection, tried))
         yield from tried
         # The worker may go to sleep next, which it must not do on the word of an old list.
         if order.has_many and not (lists_first or is_hurried()):

@@ -11,6 +11,7 @@ import pytest
 from celery import chord
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.utils.nodenames import worker_direct
+from kombu import Queue
 from kombu.exceptions import ContentDisallowed
 
 from django_pgjobs import operations
@@ -25,6 +26,8 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 events = test_worker.events
 thorough = pytest.mark.thorough
+
+OTHER_POOLS = ("threads", "solo", "gevent", "eventlet")
 
 
 @pytest.fixture
@@ -65,7 +68,7 @@ def hang(events):
 @pytest.mark.essential
 @pytest.mark.parametrize(
     "pool",
-    ["prefork", *(pytest.param(one, marks=thorough) for one in ("threads", "solo", "gevent"))],
+    ["prefork", *(pytest.param(one, marks=thorough) for one in OTHER_POOLS)],
 )
 def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     worker = start("--pool", pool, "--concurrency=2", POLL_INTERVAL=3600)
@@ -107,7 +110,7 @@ def test_operators_overrule_what_a_message_says(app, processes, start, events):
 
 
 @thorough
-@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+@pytest.mark.parametrize("pool", ["prefork", "gevent", "eventlet"])
 def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events, pool):
     start("--pool", pool, TIMEOUT_GRACE=0.1)
 
@@ -130,9 +133,11 @@ def test_running_tasks_are_stopped_and_reported_once(app, processes, start, even
 
 
 @thorough
-def test_crashes_and_time_limits_end_the_job(processes, start, events):
+def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path):
     configure(processes, worker_lost_wait=0.1)
     start("--concurrency=3")
+    only_late = tasks.gated_late.delay(str(tmp_path / "gate"))
+    os.kill(wait_until(lambda: events("gated"), "the task starts")[0][0], signal.SIGKILL)
     crashed = tasks.crash.apply_async(link_error=tasks.on_error.s())
     late, slow = tasks.crash_late.delay(always=False), tasks.hard.apply_async(time_limit=0.2)
 
@@ -142,20 +147,45 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events):
     processes.wait_until_empty()
     assert [ended(one).status for one in (crashed, slow, late)] == ["dead", "dead", "completed"]
     assert (len(events("crash")), len(events("errback"))) == (1, 1)
+    # As on a broker, acks_late alone doesn't cover the death of a child.
+    assert isinstance(error_of(only_late), WorkerLostError)
+    assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
 
 
 @thorough
-def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events):
-    worker = start("--pool=solo", LEASE_DURATION=3)
+def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events, tmp_path):
+    worker = start("--pool=threads", "--concurrency=2", LEASE_DURATION=3)
     running, _ = hang(events)
+    late = tasks.gated_late.delay(str(tmp_path / "gate"))
+    wait_until(lambda: events("gated"), "the task starts")
     waiting = tasks.add.delay(1, 2)
 
     worker.kill()
+    (tmp_path / "gate").touch()
     start("--pool=solo", LEASE_DURATION=3)
 
     assert isinstance(error_of(running), WorkerLostError)
     assert error_of(waiting) == 3
-    assert len(events("hang")) == 1
+    assert ended(late).status == "completed"
+    assert (len(events("hang")), len(events("gated"))) == (1, 2)
+
+
+@thorough
+@pytest.mark.parametrize(("strategy", "order"), [("priority", "uuccaa"), ("sorted", "uuaacc")])
+def test_queues_are_served_by_priority_and_then_in_order(processes, start, strategy, order):
+    options = {"queue_order_strategy": strategy, "visibility_timeout": 60}
+    configure(processes, broker_transport_options=options)
+    sent = {
+        tasks.add.apply_async((1, 2), queue=Queue(queue), priority=priority): queue
+        for queue, priority in [("a", 9), ("c", 9), ("u", 0)] * 2
+    }
+
+    worker = start("--pool=solo", "--queues=c,a,u", PREFETCH=False)
+
+    processes.wait_until_empty()
+    log = worker.output()
+    assert "".join(sent[one] for one in sorted(sent, key=lambda one: log.index(one.id))) == order
+    assert "visibility_timeout" in log
 
 
 @thorough
@@ -188,12 +218,15 @@ def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
     start("--pool=solo", "--hostname=one@here", "--queues=celery")
     first, second = tasks.limited.delay(), tasks.limited.delay()
     native = noop.using(queue="celery").enqueue()
+    unknown = app.send_task("shop.renamed")
     unserved = tasks.add.apply_async((1, 1), queue="feeds")
 
     assert error_of(tasks.add.apply_async((1, 2), queue=worker_direct("one@here"))) == 3
     assert ended(first).status == "completed"
     processes.wait_for_status(job_of(second).id, "retryable")
     processes.wait_for_status(native.id, "retryable")
+    processes.wait_for_status(job_of(unknown).id, "retryable")
+    assert unknown.state == "PENDING"
     assert job_of(unserved).claims == 0
 
     app.control.add_consumer("feeds")
