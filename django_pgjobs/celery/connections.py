@@ -8,9 +8,9 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from contextvars import copy_context
-from functools import cache
+from functools import cache, partial
 from itertools import count, islice
 from time import monotonic
 from typing import Any, Final, TypeVar
@@ -23,6 +23,7 @@ from ..conf import get_shards
 from ..definitions.attempts.context import running_job
 from ..definitions.attempts.persistence import outlast_outage, retry_write
 from ..store.connections.poolers import is_direct
+from .shared_connections import SharedConnections
 
 T = TypeVar("T")
 
@@ -31,6 +32,7 @@ _TRUSTED_FOR: Final = 1.0
 
 #: How many threads send the tasks that can't use their caller's connection.
 _SENDERS: Final = 4
+_SENDER_NAME: Final = "pgjobs-celery"
 
 #: The retry policy that only replaces a stale connection.
 ONE_RETRY: Final = {"max_retries": 1}
@@ -46,6 +48,9 @@ class _Kept(threading.local):
 
 _kept: Final = _Kept()
 
+#: By process id and alias. A forked child neither uses nor closes its parent's.
+_shared_by_process: Final[dict[tuple[int, str], SharedConnections]] = {}
+
 
 def keep_connections() -> None:
     """Give this thread a lasting connection to each database, for ``kept_connection``.
@@ -53,6 +58,11 @@ def keep_connections() -> None:
     With ``CONN_MAX_AGE = 0``, even a task that runs no query would otherwise have to connect.
     """
     _kept.pid = os.getpid()
+
+
+def keeps_connections() -> bool:
+    """Return whether this thread has lasting connections."""
+    return _kept.pid == os.getpid()
 
 
 def close_kept_connections() -> None:
@@ -63,7 +73,7 @@ def close_kept_connections() -> None:
 
 def kept_connection(alias: str) -> BaseDatabaseWrapper:
     """Return this thread's lasting connection, or Django's own if it keeps none."""
-    if _kept.pid != os.getpid():
+    if not keeps_connections():
         return connections[alias]
     now = monotonic()
     connection, used_at = _kept.by_alias.get(alias) or (_new_connection(alias), now)
@@ -99,24 +109,33 @@ def _prepare_only_if_direct(wrapper: BaseDatabaseWrapper) -> None:
     wrapper.init_connection_state = check_and_initialize  # type: ignore[method-assign]
 
 
-@contextmanager
-def without_connecting(alias: str) -> Iterator[None]:
-    """Let the block's queries use the lasting connection, unless Django's own is open.
+def clean_connection(alias: str) -> AbstractContextManager[BaseDatabaseWrapper]:
+    """Lend a connection that runs only our statements."""
+    if keeps_connections():
+        return _borrow_kept(alias)
+    if is_test_run():
+        # The runner changes the settings, and copies and drops databases.
+        return closing(_new_connection(alias))
+    return _shared(os.getpid(), alias).borrow()
 
-    The block must run only our code. Others keep state on Django's connection, such as a tenant.
-    """
-    usual = connections[alias]
-    if usual.connection is not None or _kept.pid is None:
-        yield
-        return
-    kept = kept_connection(alias)
-    # Connecting runs the receivers of connection_created.
-    kept.ensure_connection()
-    connections[alias] = kept
+
+@contextmanager
+def _borrow_kept(alias: str) -> Iterator[BaseDatabaseWrapper]:
+    connection = kept_connection(alias)
     try:
-        yield
-    finally:
-        connections[alias] = usual
+        yield connection
+    except BaseException:
+        # A soft time limit can interrupt our statements too.
+        _kept.by_alias.pop(alias, None)
+        connection.close()
+        raise
+
+
+def _shared(pid: int, alias: str) -> SharedConnections:
+    # Not functools.cache, which would give each of several first callers its own.
+    return _shared_by_process.get((pid, alias)) or _shared_by_process.setdefault(
+        (pid, alias), SharedConnections(partial(_new_connection, alias))
+    )
 
 
 def call_retrying(function: Callable[[], T], policy: Mapping[str, Any]) -> T:
@@ -168,7 +187,12 @@ def call_in_thread(function: Callable[[], T]) -> T:
     return _senders(os.getpid()).submit(copy_context().run, call).result()
 
 
+def is_sender() -> bool:
+    """Return whether this is a thread of ``call_in_thread``."""
+    return threading.current_thread().name.startswith(f"{_SENDER_NAME}_")
+
+
 # By process, because the threads of an executor don't survive a fork.
 @cache
 def _senders(pid: int) -> ThreadPoolExecutor:
-    return ThreadPoolExecutor(_SENDERS, thread_name_prefix="pgjobs-celery")
+    return ThreadPoolExecutor(_SENDERS, thread_name_prefix=_SENDER_NAME)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections.abc import Callable
 from copy import copy
 from functools import partial
+from inspect import isfunction, unwrap
 from pkgutil import resolve_name
 from typing import Any, Final
 from weakref import ref
@@ -98,6 +100,29 @@ def build_tracer(task: Any, hostname: str) -> Any:
     """Return the function that runs a task, stores its result and sends its signals."""
     # By the module's attribute, which Sentry replaces.
     return trace.build_tracer(task.name, task, task.app.loader, hostname, app=task.app)
+
+
+def call_after_body(task: Any, callback: Callable[[], None]) -> bool:
+    """Make a task's tracer call back as soon as the body has ended. Return whether it will.
+
+    Celery sends no signal before it continues a chain. Wrapping ``task.run`` instead would mislead
+    the add-ons that inspect it, and miss a custom ``__call__``.
+    """
+    # Sentry wraps the tracer.
+    function = unwrap(task.__trace__)
+    if not isfunction(function) or "fun" not in (names := function.__code__.co_freevars):
+        return False
+    cell = (function.__closure__ or ())[names.index("fun")]
+    if getattr(body := cell.cell_contents, "func", None) is not _run_body:
+        cell.cell_contents = partial(_run_body, body, callback)
+    return True
+
+
+def _run_body(body: Any, callback: Callable[[], None], /, *args: Any, **kwargs: Any) -> Any:
+    try:
+        return body(*args, **kwargs)
+    finally:
+        callback()
 
 
 def run_tracer(tracer: Any, request: Any) -> tuple[tuple[int, Any, Any], BaseException | None]:

@@ -18,24 +18,17 @@ from celery import states
 from celery.app.task import Context
 from celery.backends.base import KeyValueStoreBackend
 from celery.exceptions import TimeoutError as CeleryTimeoutError
-from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from ..conf import first_shard
-from ..definitions.attempts.persistence import is_in_transaction
 from ..store.celery_results import (
     delete_result,
     read_results,
     save_result,
 )
-from .connections import (
-    call_blocking,
-    call_in_thread,
-    call_retrying,
-    is_in_test,
-    kept_connection,
-)
+from .bookkeeping import connection_outside_transaction
+from .connections import call_blocking, call_retrying
 
 T = TypeVar("T")
 
@@ -103,16 +96,11 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
     def _execute(self, statement: Callable[[BaseDatabaseWrapper], T], **policy: int) -> T:
         """Execute a statement outside the caller's transaction."""
 
-        def execute_on(connection: BaseDatabaseWrapper) -> T:
-            return self._retry(lambda: statement(repaired(connection)), **policy)
-
         def execute() -> T:
-            connection = kept_connection(first_shard())
-            if not is_in_transaction(connection) or is_in_test(connection):
-                return execute_on(connection)
-            return call_in_thread(lambda: execute_on(connections[first_shard()]))
+            with connection_outside_transaction(first_shard()) as connection:
+                return statement(repaired(connection))
 
-        return call_blocking(execute)
+        return self._retry(execute, **policy)
 
     def _retry(self, function: Callable[[], T], **policy: int) -> T:
         """Call a function until it gets through an outage, such as a failover."""

@@ -10,7 +10,7 @@ A chord with a failed member is kept until it expires, so that a redrive can sti
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from datetime import timedelta
 from typing import Any, Final
 
@@ -22,6 +22,7 @@ from celery.result import ResultSet, allow_join_result
 from celery.utils.functional import maybe_list
 from celery.utils.log import get_logger
 from django.db import OperationalError, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import ensure_bytes
 
 from ..conf import first_shard, get_shards
@@ -37,7 +38,7 @@ from ..store.celery_results import (
 )
 from ..store.outages import is_unavailable
 from . import internals
-from .connections import kept_connection, without_connecting
+from .bookkeeping import connection_for_send, connection_outside_transaction, standing_in
 from .result_storage import ResultStorage, expiry_of, repaired
 
 logger: Final = get_logger(__name__)
@@ -114,8 +115,12 @@ class ResultBackend(ResultStorage):
         )
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
-        # In the caller's transaction, whose rollback would also undo the new member.
-        self._retry(lambda: enlarge_chord(connections[first_shard()], group_id, result.id))
+        def enlarge() -> None:
+            # In the caller's transaction, whose rollback would also undo the new member.
+            with connection_for_send(first_shard()) as connection:
+                enlarge_chord(connection, group_id, result.id)
+
+        self._retry(enlarge)
 
     def on_chord_part_return(self, request: Context, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group and request.chord):
@@ -128,8 +133,6 @@ class ResultBackend(ResultStorage):
             is_success=state == states.SUCCESS,
             result=ensure_bytes(self.encode([state, self.encode_result(result, state)])),
         )
-        if self._retry(lambda: self._count_unless_last(part)):
-            return
         body = maybe_signature(request.chord, app=self.app)
         try:
             try:
@@ -146,19 +149,6 @@ class ResultBackend(ResultStorage):
         """Return whether a running member has yet to report to its chord."""
         return not request.get("has_returned_to_chord")
 
-    def _count_unless_last(self, part: ChordPart) -> bool:
-        """Count a member on the lasting connection, if there is one. Return whether it did.
-
-        The last member needs Django's own, because sending the body runs the project's code.
-        """
-        alias = first_shard()
-        if kept_connection(alias) is connections[alias]:
-            return False
-        with without_connecting(alias), self._locked(part.group_id):
-            is_complete, _ = count_chord_part(connections[alias], part)
-            connections[alias].set_rollback(is_complete)
-        return not is_complete
-
     def _count(self, part: ChordPart, body: Any, *, is_reported: bool = False) -> None:
         """Count a member, and send the body if all have succeeded.
 
@@ -166,8 +156,8 @@ class ResultBackend(ResultStorage):
             _MemberFailed: all have returned, and the failure of one has yet to be reported.
             ChordError: the body can't be sent.
         """
-        connection, key = connections[first_shard()], self.get_key_for_chord(part.group_id)
-        with self._locked(part.group_id):
+        key = self.get_key_for_chord(part.group_id)
+        with self._locked(part.group_id) as connection:
             is_complete, is_repeat = count_chord_part(connection, part)
             if not is_complete:
                 return
@@ -198,13 +188,21 @@ class ResultBackend(ResultStorage):
         end_steps(self, body.options.get("chain"), error, states.FAILURE)
 
     def _delete_chord(self, group_id: str) -> None:
-        with self._locked(group_id):
-            delete_chord(connections[first_shard()], group_id)
+        with self._locked(group_id) as connection:
+            delete_chord(connection, group_id)
 
-    def _locked(self, group_id: str) -> AbstractContextManager[None]:
+    @contextmanager
+    def _locked(self, group_id: str) -> Iterator[BaseDatabaseWrapper]:
         """Lock a chord in a transaction that ``delay()`` joins."""
-        connection = repaired(connections[first_shard()])
-        return locked_chord(connection, group_id, kept=self._chord_kept)
+        usual = connections[first_shard()]
+        with (
+            connection_outside_transaction(usual.alias) as connection,
+            standing_in(repaired(connection)),
+            locked_chord(connection, group_id, kept=self._chord_kept),
+            # Sending the body runs the project's routers and receivers.
+            standing_in(usual),
+        ):
+            yield connection
 
     def _send_body(self, body: Any, values: Mapping[str, Any], shape: bytes | None) -> None:
         with _as_chord_error():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import timedelta
 from time import monotonic
@@ -45,6 +45,8 @@ from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
+
+_Scope = Callable[[], AbstractContextManager[None]]
 
 
 def new_job(
@@ -153,11 +155,15 @@ def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
     return nullcontext()
 
 
-def insert_one(job: NewJob) -> InsertedJob | None:
-    """Insert one job and notify a worker, in one statement. Return None if its key is taken."""
+def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
+    """Insert one job and notify a worker, in one statement. Return None if its key is taken.
+
+    The queries run inside ``scope``, and the project's span processors outside it.
+    """
     if get_settings().tracing is None:
-        return _insert_one(job)
-    with _sending([job]) as (span, (traced,)):
+        with scope():
+            return _insert_one(job)
+    with _sending([job]) as (span, (traced,)), scope():
         inserted = _insert_one(traced)
         if inserted is not None:
             span.set_attribute("messaging.message.id", str(inserted.id))

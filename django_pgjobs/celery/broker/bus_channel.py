@@ -10,10 +10,10 @@ from typing import Any, Final
 
 from celery import current_app
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connections
 from kombu import serialization
 from kombu.transport import virtual
 
+from ..bookkeeping import joined_connection
 from ..connections import ONE_RETRY, call_blocking, call_retrying, is_in_test
 from ..internals import CLIENT
 from ..loading import find_app
@@ -181,8 +181,8 @@ def _is_for_events(exchange: str) -> bool:
 
 def _after_commit(send: Callable[[], None]) -> None:
     """Send like a task: not before the caller's transaction commits, which a test's never does."""
-    connection = connections[bus.bus_settings().database]
-    if not connection.in_atomic_block:
+    connection = joined_connection(bus.bus_settings().database)
+    if connection is None or not connection.in_atomic_block:
         send()
     elif not is_in_test(connection):
         connection.on_commit(send)

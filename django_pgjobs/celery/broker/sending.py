@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Callable
-from contextlib import nullcontext, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -23,15 +23,18 @@ from ...definitions.attempts.context import running_job
 from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
-from ...producer.enqueueing import enqueue_one, new_job
+from ...producer.enqueueing import insert_one, new_job
 from ...producer.options import EnqueueOptions
+from ...producer.quotas import check_quotas
 from ...producer.tenants import default_tenant
-from ...shards import shard_for
+from ...producer.transactions import check_transactions
+from ...shards import on_shard, shard_for
 from ...store.celery_tasks import find_sent_task
 from ...store.enqueue import NewJob
 from ...store.outages import failed_to_connect, is_unavailable
 from ...store.roles import read_tenant_setting, set_tenant_setting
-from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test, without_connecting
+from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
+from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
 from ..endings import TaskLifecycle
 from ..messages import STAMPS, TASK_ID, stamps_of
 from . import waiting
@@ -118,28 +121,26 @@ class Outgoing:
         job = self.to_job()
         alias = shard_for(tenant=job.tenant_id, queue=job.queue)
         if self.options.is_immediate(job.job_name) and _is_in_transaction():
-            tenant = _tenant_setting(alias, job)
-            call_in_thread(
-                lambda: self._send_once(alias, job, partial(_enqueue_as, tenant, alias))
-            )
+            call_in_thread(partial(self._send_once, alias, job, _tenant_setting(alias, job)))
             return
-        self._send_once(alias, job, enqueue_one)
+        if get_settings().shards and (not has_returned() or joins_transaction()):
+            check_transactions([alias])
+        self._send_once(alias, job)
         waiting.note_sent(connections[alias], str(self.headers["id"]))
 
-    def _send_once(self, alias: str, job: NewJob, enqueue: Callable[[NewJob], object]) -> None:
+    def _send_once(self, alias: str, job: NewJob, tenant: str = "") -> None:
         """Retry an enqueue during an outage, unless it turns out to have been committed."""
         started = monotonic()
         doubt: Error | None = None
 
         def send() -> None:
             nonlocal doubt
-            # Tracing calls the project's span processors.
-            with nullcontext() if get_settings().tracing else without_connecting(alias):
-                _check_connected(connections[alias])
-                if doubt is not None and self._was_sent(alias, job, started, doubt):
+            with connection_for_send(alias) as connection:
+                _check_connected(connection)
+                if doubt is not None and self._was_sent(connection, job, started, doubt):
                     return
                 try:
-                    enqueue(job)
+                    _insert(connection, job, tenant)
                 except Error as error:
                     if is_unavailable(error) and not failed_to_connect(error):
                         doubt = error
@@ -152,15 +153,17 @@ class Outgoing:
             send, conf.task_publish_retry_policy if conf.task_publish_retry else ONE_RETRY
         )
 
-    def _was_sent(self, alias: str, job: NewJob, started: float, doubt: Error) -> bool:
+    def _was_sent(
+        self, connection: BaseDatabaseWrapper, job: NewJob, started: float, doubt: Error
+    ) -> bool:
         sleep(_COMMIT_WITHIN)
         running = running_job()
         try:
             return find_sent_task(
-                connections[alias],
+                connection,
                 str(self.headers["id"]),
                 job,
-                after_id=running.id if running and running.database == alias else 0,
+                after_id=running.id if running and running.database == connection.alias else 0,
                 within=timedelta(seconds=monotonic() - started) + _CLOCK_SKEW,
             )
         except ProgrammingError:
@@ -199,11 +202,23 @@ def _tenant_setting(alias: str, job: NewJob) -> str:
     return str(job.tenant_id)
 
 
-def _enqueue_as(tenant: str, alias: str, job: NewJob) -> None:
-    with transaction.atomic(using=alias):
+def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
+    querying = partial(_querying, connection, tenant)
+    with on_shard(connection.alias) if get_settings().shards else nullcontext():
+        if get_settings().quotas:
+            with querying():
+                check_quotas([job])
+        insert_one(job, querying)
+
+
+@contextmanager
+def _querying(connection: BaseDatabaseWrapper, tenant: str) -> Iterator[None]:
+    """Run the block's queries on a connection, and with the tenant setting of another, if any."""
+    block = transaction.atomic(using=connection.alias) if tenant else nullcontext()
+    with standing_in(connection), block:
         if tenant:
-            set_tenant_setting(connections[alias], tenant)
-        enqueue_one(job)
+            set_tenant_setting(connection, tenant)
+        yield
 
 
 def _is_in_transaction() -> bool:

@@ -1,0 +1,140 @@
+"""Choose the connection for a send, a result or a chord.
+
+A task can leave Django's connection in any state: closed by the server, busy, in a transaction, or
+with another search_path or role. Its handlers may still need that state, so it isn't repaired.
+Instead, our statements use that connection only to join a transaction that the task will end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from typing import Final, NamedTuple
+
+from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.transaction import Atomic
+from psycopg.pq import TransactionStatus
+
+from ..conf import get_shards
+from ..definitions.attempts.context import JobContext, claimed_meta, running_job
+from ..definitions.attempts.persistence import is_in_transaction
+from .connections import clean_connection, is_in_test, is_sender, is_test_run, keeps_connections
+from .messages import task_id_of
+
+#: The attribute of Django's connection that holds the clean one which its thread has borrowed.
+_BORROWED: Final = "pgjobs_borrowed"
+
+_OPEN: Final = {TransactionStatus.INTRANS, TransactionStatus.INERROR}
+
+
+class _Return(NamedTuple):
+    """A task whose body has ended, and the blocks that it has left open."""
+
+    context: JobContext
+    blocks: list[Atomic]
+
+
+_last_return: Final[ContextVar[_Return | None]] = ContextVar("pgjobs_celery_return", default=None)
+
+
+def note_return() -> None:
+    """Note that the running task's body has ended, and won't commit what it has left open."""
+    if (context := running_job()) is not None:
+        blocks = [block for alias in get_shards() for block in connections[alias].atomic_blocks]
+        _last_return.set(_Return(context, blocks))
+
+
+def has_returned() -> bool:
+    """Return whether the running task's body has ended."""
+    return _find_return() is not None
+
+
+def joined_connection(alias: str) -> BaseDatabaseWrapper | None:
+    """Return the connection whose transaction a send joins, or None if it commits at once."""
+    usual = connections[alias]
+    # A chord's body is sent in the transaction that counts its last member.
+    borrowed: BaseDatabaseWrapper | None = getattr(usual, _BORROWED, None)
+    if borrowed is not None:
+        return borrowed
+    if (returned := _find_return()) is None:
+        return usual if _has_transaction(usual) else None
+    # A handler such as on_success() may have a transaction of its own.
+    will_commit = usual.in_atomic_block and usual.commit_on_exit
+    return usual if will_commit and usual.atomic_blocks[0] not in returned.blocks else None
+
+
+def joins_transaction() -> bool:
+    """Return whether a send would join a transaction on any shard."""
+    return any(map(joined_connection, get_shards()))
+
+
+def connection_for_send(alias: str) -> AbstractContextManager[BaseDatabaseWrapper]:
+    """Lend the connection for a write that belongs to the caller's transaction, if it has one."""
+    if (joined := joined_connection(alias)) is not None:
+        return nullcontext(joined)
+    usual = connections[alias]
+    if _is_in_task() or (usual.connection is None and (keeps_connections() or is_sender())):
+        return connection_outside_transaction(alias)
+    # Row-level security may depend on the caller's session.
+    return nullcontext(usual)
+
+
+@contextmanager
+def connection_outside_transaction(alias: str) -> Iterator[BaseDatabaseWrapper]:
+    """Lend a connection that isn't in the caller's transaction, unless that is a TestCase's."""
+    usual = connections[alias]
+    if (borrowed := getattr(usual, _BORROWED, None)) is not None:
+        yield borrowed
+    elif _is_suitable(usual):
+        yield usual
+    else:
+        with clean_connection(alias) as clean:
+            # Before any standing_in(), because it runs the receivers of connection_created.
+            clean.ensure_connection()
+            try:
+                setattr(usual, _BORROWED, clean)
+                yield clean
+            finally:
+                setattr(usual, _BORROWED, None)
+
+
+@contextmanager
+def standing_in(connection: BaseDatabaseWrapper) -> Iterator[None]:
+    """Make a connection the one that Django returns for its alias.
+
+    The project's code must see Django's own, on which it may keep state such as a tenant.
+    """
+    previous = connections[connection.alias]
+    try:
+        connections[connection.alias] = connection
+        yield
+    finally:
+        connections[connection.alias] = previous
+
+
+def _is_suitable(usual: BaseDatabaseWrapper) -> bool:
+    if is_in_test(usual):
+        return True
+    if _has_transaction(usual) or keeps_connections() or has_returned():
+        return False
+    # A test runner has to see the queries, to count or to forbid them.
+    return is_test_run() or (usual.connection is not None and not _is_in_task())
+
+
+def _has_transaction(connection: BaseDatabaseWrapper) -> bool:
+    """Like ``is_in_transaction``, and also after a ``BEGIN`` that Django doesn't know of."""
+    session = connection.connection
+    is_open = session is not None and session.info.transaction_status in _OPEN
+    return is_open or is_in_transaction(connection)
+
+
+def _is_in_task() -> bool:
+    context = running_job()
+    return context is not None and task_id_of(claimed_meta(context)) is not None
+
+
+def _find_return() -> _Return | None:
+    last = _last_return.get()
+    return last if last is not None and last.context is running_job() else None
