@@ -25,7 +25,7 @@ from ..adapters import Assumption
 CLIENT_NAMES: Final = {
     "celery.backends.base:KeyValueStoreBackend": "_store_result _get_result_meta",
     "celery.backends.base:Backend": "_ensure_not_eager",
-    "celery.result:AsyncResult": "_maybe_set_cache get wait",
+    "celery.result:AsyncResult": "_maybe_set_cache get wait state status",
     "celery.result:ResultSet": "join join_native",
     "celery:Celery": "_fixups",
     "celery:Task": "_get_exec_options on_replace",

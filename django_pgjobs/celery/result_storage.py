@@ -3,7 +3,7 @@
 One shard has them all, because a task id names none.
 
 States are written outside the caller's transaction, as with any other backend: ``update_state()``
-is visible at once, and a rollback doesn't undo it.
+is visible at once, and a rollback doesn't undo it. Only a revoke joins the transaction.
 """
 
 from __future__ import annotations
@@ -27,14 +27,17 @@ from ..store.celery_results import (
     read_results,
     save_result,
 )
-from .bookkeeping import connection_outside_transaction
+from .bookkeeping import connection_outside_transaction, joined_connection
 from .connections import call_blocking, call_retrying
+from .uncommitted import UncommittedKeys
 
 T = TypeVar("T")
 
 #: ``get()`` pauses for this share of the time that it has waited, and at least this many seconds.
 _PAUSE_SHARE: Final = 0.1
 _SHORTEST_PAUSE: Final = 0.005
+
+_joined: Final = UncommittedKeys("pgjobs_joined_results")
 
 
 class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
@@ -55,14 +58,23 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
     def mget(self, keys: Sequence[str]) -> list[bytes | None]:
         texts = [_storable(key) for key in keys]
         # One retry replaces a stale connection. More would hang a web request during an outage.
-        found = self._execute(lambda connection: read_results(connection, texts), max_retries=1)
+        found = self._execute(
+            lambda connection: read_results(connection, texts), keys, max_retries=1
+        )
         return [found.get(text) for text in texts]
 
     def set(self, key: str, value: bytes | str) -> None:
         self._save(key, value, kept=expiry_of(self.expires))
 
     def delete(self, key: str) -> None:
-        self._execute(lambda connection: delete_result(connection, _storable(key)))
+        self._execute(lambda connection: delete_result(connection, _storable(key)), [key])
+
+    def join_transaction(self, connection: BaseDatabaseWrapper, task_id: str) -> None:
+        """Read and write a task's state in the open transaction, until that ends.
+
+        After the first write, ``forget()`` on another connection would wait forever for the row.
+        """
+        _joined.add(connection, [self.get_key_for_task(task_id)])
 
     def _store_result(
         self,
@@ -90,13 +102,22 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         self._execute(
             lambda connection: save_result(
                 connection, _storable(key), ensure_bytes(value), is_success=is_success, kept=kept
-            )
+            ),
+            [key],
         )
 
-    def _execute(self, statement: Callable[[BaseDatabaseWrapper], T], **policy: int) -> T:
-        """Execute a statement outside the caller's transaction."""
+    def _execute(
+        self,
+        statement: Callable[[BaseDatabaseWrapper], T],
+        keys: Sequence[str] = (),
+        **policy: int,
+    ) -> T:
+        """Execute a statement outside the caller's transaction, unless its keys have joined it."""
 
         def execute() -> T:
+            joined = joined_connection(first_shard())
+            if joined is not None and _joined.has_any(joined, keys):
+                return statement(joined)
             with connection_outside_transaction(first_shard()) as connection:
                 return statement(repaired(connection))
 

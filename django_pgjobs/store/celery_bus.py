@@ -19,12 +19,13 @@ class BusMessage(NamedTuple):
     is_urgent: bool
 
 
-def write_bus(connection: Executor, messages: Sequence[BusMessage]) -> None:
+def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: int = 0) -> None:
     """Publish messages. See sql/celery_bus/write_bus.sql."""
     params = {
         "exchanges": [one.exchange for one in messages],
         "routing_keys": [one.routing_key for one in messages],
         "payloads": [one.payload for one in messages],
+        "after": after,
         "channel": CHANNEL if any(one.is_urgent for one in messages) else None,
     }
     execute(connection, "celery_bus/write_bus", params)

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
 from .enqueue import NewJob
-from .execute import Executor, JobId, execute, fetch_values, run
+from .execute import Executor, JobId, execute, fetch_value, fetch_values, run
 
 #: How long a revocation applies to tasks that are sent later, such as the next steps of a chain.
 REVOCATION_LIFETIME: Final = timedelta(days=7)
@@ -64,6 +64,12 @@ def find_sent_task(
     task = {"task_id": task_id, "job_name": job.job_name, "queue": job.queue}
     params = {**task, "after_id": after_id, "within": within}
     return bool(run(connection, "celery_tasks/find_sent_task", params))
+
+
+def read_transaction_id(connection: Executor) -> str | None:
+    """Identify the open transaction. See sql/celery_tasks/read_transaction_id.sql."""
+    found: str | None = fetch_value(connection, "celery_tasks/read_transaction_id", {})
+    return found
 
 
 def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:

@@ -15,12 +15,14 @@ from collections.abc import Callable, Iterator, Sized
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import cache
+from itertools import count
 from time import monotonic, sleep
 from typing import Any, Final
 
 import psycopg
 from celery.signals import worker_process_shutdown
 from django.db import Error, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
 
 from ...conf import PgJobsSettings, first_shard, get_shards
@@ -42,6 +44,10 @@ _LINGER: Final = 3.0
 
 #: How many messages may wait in memory. Any more are dropped.
 _BACKLOG: Final = 50_000
+
+#: Numbers the messages that share a transaction. The column is an integer.
+_positions: Final = count()
+_LAST_POSITION: Final = 2**31 - 1
 
 
 def bus_settings() -> PgJobsSettings:
@@ -68,6 +74,11 @@ def send(message: BusMessage) -> None:
     """Publish a message now, outside the caller's transaction. Raises Django's errors."""
     with _connect() as connection:
         write_bus(connection, [message])
+
+
+def send_with(connection: BaseDatabaseWrapper, message: BusMessage) -> None:
+    """Publish a message if and when a connection's transaction commits."""
+    write_bus(connection, [message], after=next(_positions) % _LAST_POSITION)
 
 
 def send_soon(message: BusMessage) -> None:

@@ -13,7 +13,8 @@ from django.core.exceptions import ImproperlyConfigured
 from kombu import serialization
 from kombu.transport import virtual
 
-from ..bookkeeping import joined_connection
+from ...store.celery_bus import BusMessage
+from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import ONE_RETRY, call_blocking, call_retrying, is_in_test
 from ..internals import CLIENT
 from ..loading import find_app
@@ -78,13 +79,13 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         elif is_event or "ticket" in message["headers"]:
             bus.send_soon(packed)
         elif exchange.endswith(".pidbox"):
-            self._command(self.Message(message, channel=self), send)
+            self._command(self.Message(message, channel=self), packed)
         elif self._options.is_immediate(message["headers"].get("task", "")):
             send()
         else:
             _after_commit(send)
 
-    def _command(self, message: Any, broadcast: Callable[[], None]) -> None:
+    def _command(self, message: Any, packed: BusMessage) -> None:
         """Answer a command for our own workers, and broadcast it if Celery's are running."""
         message.accept = {message.content_type}
         command = message.decode()
@@ -93,7 +94,8 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         )
         if (reply_to := command.get("reply_to")) is None:
             if answer.is_for_celery:
-                broadcast()
+                send = _send_revoke if _is_plain_revoke(command) else bus.send
+                call_blocking(partial(send, packed))
             return
         replies = bus.Subscription(reply_to["exchange"], re.escape(reply_to["routing_key"]))
         replies.inbox.extend(self._reply(message, one) for one in answer.replies)
@@ -102,7 +104,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         if answer.is_for_celery:
             try:
                 call_blocking(replies.open)
-                broadcast()
+                call_blocking(partial(bus.send, packed))
             except BaseException:
                 replies.close()
                 raise
@@ -177,6 +179,22 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
 
 def _is_for_events(exchange: str) -> bool:
     return bool(exchange == (find_app() or current_app).conf.event_exchange)
+
+
+def _is_plain_revoke(command: dict[str, Any]) -> bool:
+    is_revoke = command["method"] in {"revoke", "revoke_by_stamped_headers"}
+    return is_revoke and not (command.get("arguments") or {}).get("terminate")
+
+
+def _send_revoke(message: BusMessage) -> None:
+    """Send a revoke in the caller's transaction, or workers would obey it after a rollback.
+
+    A transaction on another shard sends nothing. Workers read its table before they start a task.
+    """
+    if (connection := joined_connection(bus.bus_settings().database)) is not None:
+        bus.send_with(connection, message)
+    elif not joins_transaction():
+        bus.send(message)
 
 
 def _after_commit(send: Callable[[], None]) -> None:

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from celery import states
-from django.db import connections, transaction
+from django.db import connections, router, transaction
 from django.db.models import QuerySet
 
 from ... import operations
-from ...conf import get_connection, get_settings
+from ...conf import first_shard, get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...shards import ask_each
@@ -19,7 +19,11 @@ from ...store.celery_bus import may_command
 from ...store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
 from ...store.roles import may_cancel
 from .. import internals
+from ..bookkeeping import joined_connection, joins_transaction
+from ..connections import is_in_test
 from ..messages import STAMPS, TASK_ID, hash_stamps, task_id_of
+from ..result_storage import ResultStorage
+from . import waiting
 from .bus import bus_settings
 
 #: How many jobs to cancel in one transaction.
@@ -60,10 +64,28 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
     running = {task_id for ids in ask_each(revoke_here).values() for task_id in ids}
     if app is None or not internals.stores_results(app.backend):
         return
-    for task_id in set(task_ids) - running:
+    may_roll_back = joins_transaction() and not is_in_test(connections[first_shard()])
+    for task_id in sorted(set(task_ids) - running):
         # A task without a job would otherwise look pending until it is sent, which may be never.
-        if app.backend.get_state(task_id) in {states.PENDING, states.RETRY}:
+        if app.backend.get_state(task_id) not in {states.PENDING, states.RETRY}:
+            continue
+        if terminate or not may_roll_back or _join_transaction(app.backend, task_id):
             app.backend.mark_as_revoked(task_id, reason="revoked")
+        else:
+            # A worker stores the state after the commit.
+            waiting.note_revoked(task_id)
+
+
+def _join_transaction(backend: Any, task_id: str) -> bool:
+    """Have a task's state stored in the caller's transaction. Return whether the backend can."""
+    if (connection := joined_connection(first_shard())) is None:
+        return False
+    if isinstance(backend, ResultStorage):
+        backend.join_transaction(connection, task_id)
+        return True
+    # That of django-celery-results.
+    model = getattr(backend, "TaskModel", None)
+    return model is not None and router.db_for_write(model) == connection.alias
 
 
 def revoke_stamped(stamps: Mapping[str, Any], *, terminate: bool) -> None:

@@ -49,6 +49,8 @@ _COMMIT_WITHIN: Final = 0.2
 #: How far the clock of a new primary may be ahead of the old one's.
 _CLOCK_SKEW: Final = timedelta(minutes=1)
 
+_REFUSALS: Final = (psycopg.errors.InFailedSqlTransaction, psycopg.errors.ReadOnlySqlTransaction)
+
 _MIGRATE_FIRST: Final = (
     "Run 'manage.py migrate django_pgjobs' before sending a task. If a migration sends it, then "
     "add the newest migration of django_pgjobs to its dependencies, for new and test databases."
@@ -126,7 +128,7 @@ class Outgoing:
         if get_settings().shards and (not has_returned() or joins_transaction()):
             check_transactions([alias])
         self._send_once(alias, job)
-        waiting.note_sent(connections[alias], str(self.headers["id"]))
+        waiting.note_sent(alias, str(self.headers["id"]))
 
     def _send_once(self, alias: str, job: NewJob, tenant: str = "") -> None:
         """Retry an enqueue during an outage, unless it turns out to have been committed."""
@@ -146,6 +148,7 @@ class Outgoing:
                         doubt = error
                     elif isinstance(error.__cause__, psycopg.errors.UndefinedTable):
                         error.add_note(_MIGRATE_FIRST)
+                    _explain_refusal(error, connection, job)
                     raise
 
         conf = current_app.conf
@@ -186,6 +189,20 @@ def _check_connected(connection: BaseDatabaseWrapper) -> None:
             # The first read may only get the server's last message.
             connection.connection.pgconn.consume_input()
             connection.connection.pgconn.consume_input()
+
+
+def _explain_refusal(error: Error, connection: BaseDatabaseWrapper, job: NewJob) -> None:
+    """Name the remedy if the caller's transaction can't write, which no broker would mind."""
+    if is_in_transaction(connection) and (
+        isinstance(error, transaction.TransactionManagementError)
+        or isinstance(error.__cause__, _REFUSALS)
+    ):
+        advice = (
+            f"The task {job.job_name!r} is sent in the open transaction, which has failed or is "
+            "read-only. Send it after that transaction, or list it in "
+            "broker_transport_options['immediate_tasks']."
+        )
+        error.args = (f"{error}\n{advice}",)
 
 
 def _tenant_setting(alias: str, job: NewJob) -> str:

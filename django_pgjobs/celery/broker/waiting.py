@@ -1,18 +1,37 @@
-"""Raise where ``get()`` would wait forever, for a task whose transaction is still open."""
+"""Raise or warn where a caller would wait forever, for a task whose transaction is still open."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterator
-from functools import cache, wraps
-from typing import Any
+from dataclasses import dataclass
+from functools import cache, lru_cache, wraps
+from time import monotonic
+from typing import Any, Final
 
+from celery import states
 from celery.result import AsyncResult, ResultSet
-from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
 from ...conf import get_shards
+from ..bookkeeping import joined_connection, joins_transaction
 from ..connections import is_in_test
+from ..uncommitted import UncommittedKeys
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+_REMEDY: Final = (
+    "Wait after the commit, or list the task in broker_transport_options['immediate_tasks']. "
+    "In a TestCase, call run_jobs()."
+)
+
+#: A view may well read a state a few times. It is polling after this many reads, or seconds.
+_POLLING_READS: Final = 10
+_POLLING_SECONDS: Final = 1.0
+
+#: The tasks that were sent without autocommit, or whose revocation a worker has yet to store.
+_awaiting_commit: Final = UncommittedKeys("pgjobs_uncommitted_tasks")
 
 
 class _Uncommitted(str):
@@ -24,24 +43,42 @@ class _Uncommitted(str):
         """Do nothing."""
 
 
-def note_sent(connection: BaseDatabaseWrapper, task_id: str) -> None:
+def note_sent(alias: str, task_id: str) -> None:
     """Remember a task until the transaction that has sent it ends."""
-    if not connection.in_atomic_block:
+    if (connection := joined_connection(alias)) is None:
         return
-    if is_in_test(connection):
+    if not connection.in_atomic_block:
+        _awaiting_commit.add(connection, [task_id])
+    elif is_in_test(connection):
         # Not with on_commit(), whose callbacks a test may count.
         vars(connection.atomic_blocks[0]).setdefault("pgjobs_tasks", set()).add(task_id)
     else:
         connection.on_commit(_Uncommitted(task_id))
 
 
-def _list_uncommitted() -> Iterator[str]:
-    for alias in get_shards():
-        connection = connections[alias]
-        if connection.in_atomic_block:
-            yield from (one[1] for one in connection.run_on_commit if type(one[1]) is _Uncommitted)
-            if is_in_test(connection):
-                yield from getattr(connection.atomic_blocks[0], "pgjobs_tasks", ())
+def note_revoked(task_id: str) -> None:
+    """Remember a task that stays pending until the transaction that has revoked it commits."""
+    for connection in _list_joined():
+        _awaiting_commit.add(connection, [task_id])
+
+
+def _list_joined() -> Iterator[BaseDatabaseWrapper]:
+    return filter(None, map(joined_connection, get_shards()))
+
+
+def _list_sent(connection: BaseDatabaseWrapper) -> Iterator[str]:
+    if connection.in_atomic_block:
+        yield from (one[1] for one in connection.run_on_commit if type(one[1]) is _Uncommitted)
+        if is_in_test(connection):
+            yield from getattr(connection.atomic_blocks[0], "pgjobs_tasks", ())
+
+
+def _awaits_commit(result: Any) -> bool:
+    for connection in _list_joined():
+        ids = set(_list_ids(result))
+        if not ids.isdisjoint(_list_sent(connection)) or _awaiting_commit.has_any(connection, ids):
+            return True
+    return False
 
 
 def _list_ids(result: Any) -> Iterator[str]:
@@ -58,21 +95,59 @@ def _list_ids(result: Any) -> Iterator[str]:
 def _guarded(wait: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(wait)
     def guarded(self: Any, *args: Any, **kwargs: Any) -> Any:
-        uncommitted = set(_list_uncommitted())
-        if uncommitted and not uncommitted.isdisjoint(_list_ids(self)) and not self.ready():
+        if _awaits_commit(self) and not self.ready():
             raise TransactionManagementError(
-                "The task starts when the open transaction commits, so get() would wait forever. "
-                "Wait after the commit, or list the task in "
-                "broker_transport_options['immediate_tasks']. In a TestCase, call run_jobs()."
+                "The task was sent or revoked in the open transaction, which workers can't see, "
+                f"so get() would wait forever. {_REMEDY}"
             )
         return wait(self, *args, **kwargs)
 
     return guarded
 
 
+@dataclass(slots=True)
+class _Polls:
+    """The reads of an unfinished task's state inside transactions."""
+
+    since: float
+    count: int = 0
+    has_warned: bool = False
+
+
+@lru_cache(maxsize=4096)
+def _polls_of(task_id: str) -> _Polls:
+    return _Polls(monotonic())
+
+
+def _note_poll(result: Any) -> None:
+    """Warn once. Raising would break a view that polls for a while and then gives up."""
+    polls = _polls_of(result.id)
+    polls.count += 1
+    is_polling = polls.count >= _POLLING_READS or monotonic() - polls.since >= _POLLING_SECONDS
+    if is_polling and not polls.has_warned and _awaits_commit(result):
+        polls.has_warned = True
+        logger.warning(
+            "The task %s is being polled, but can't be ready before the open transaction "
+            "commits. %s",
+            result.id,
+            _REMEDY,
+        )
+
+
+def _watched(state: property) -> property:
+    def watched(self: Any) -> Any:
+        found = state.__get__(self)
+        if found == states.PENDING and joins_transaction():
+            _note_poll(self)
+        return found
+
+    return property(watched, doc=state.__doc__)
+
+
 @cache
 def guard_results() -> None:
-    """Make Celery's results check for such a task before they wait."""
+    """Make Celery's results check for such a task before they wait, and when they are polled."""
     AsyncResult.get = AsyncResult.wait = _guarded(AsyncResult.get)
+    AsyncResult.state = AsyncResult.status = _watched(AsyncResult.state)
     ResultSet.join = _guarded(ResultSet.join)
     ResultSet.join_native = _guarded(ResultSet.join_native)

@@ -1,0 +1,34 @@
+"""Remember what the open transaction has written, which other connections can't see yet."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ..store.celery_tasks import read_transaction_id
+
+
+@dataclass(frozen=True, slots=True)
+class UncommittedKeys:
+    """A set of keys for each transaction, kept in an ``attribute`` of its connection.
+
+    Django reports no rollback, so only the server can tell whether the transaction is the same.
+    """
+
+    attribute: str
+
+    def add(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> None:
+        """Remember keys in a transaction that has written something."""
+        current = read_transaction_id(connection)
+        owner, known = getattr(connection, self.attribute, (None, set[str]()))
+        if owner != current:
+            known = set()
+        known.update(keys)
+        setattr(connection, self.attribute, (current, known))
+
+    def has_any(self, connection: BaseDatabaseWrapper, keys: Iterable[str]) -> bool:
+        """Return whether the open transaction has any of the keys. Unknown keys cost no query."""
+        owner, known = getattr(connection, self.attribute, (None, set[str]()))
+        return not known.isdisjoint(keys) and owner == read_transaction_id(connection)
