@@ -8,28 +8,15 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import sys
 import tempfile
-import venv
 from pathlib import Path
 
 import django
 
+from tests.celery.environments import install, run_scenarios
+
 HERE = Path(__file__).parent
-ROOT = HERE.parents[2]
-
-
-def install() -> Path:
-    """Return the Python that has the add-ons, after installing them if their list has changed."""
-    home, wanted = ROOT / ".postgres" / "celery-addons", HERE / "requirements.txt"
-    python, installed = home / "bin" / "python", home / wanted.name
-    if not installed.exists() or installed.read_text() != wanted.read_text():
-        venv.create(home, clear=True, with_pip=True)
-        pip = [python, "-m", "pip", "install", "--quiet", "--no-compile"]
-        subprocess.run([*pip, "--requirement", wanted, "--editable", ROOT], check=True)
-        installed.write_text(wanted.read_text())
-    return python
 
 
 def main() -> int:
@@ -41,7 +28,7 @@ def main() -> int:
     from tests.outbox.brokers import redis_in
     from tools.postgres import PostgresServer
 
-    python = install()
+    python = install(HERE)
     with (
         PostgresServer.ephemeral(settings={"fsync": False}) as server,
         tempfile.TemporaryDirectory() as folder,
@@ -53,11 +40,9 @@ def main() -> int:
             "DATABASE_URL": server.url(),
             "REDIS_URL": redis.url,
         }
-        pytest = [python, "-m", "pytest", "-c", os.devnull, "--rootdir=.", "--noconftest", "-v"]
         redis.start()
         try:
-            command = [*pytest, HERE / "scenarios.py", *sys.argv[1:]]
-            return subprocess.run(command, cwd=ROOT, env=environment, check=False).returncode
+            return run_scenarios(python, HERE, environment)
         finally:
             redis.kill()
 
