@@ -53,6 +53,9 @@ FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 #: The fingerprint of a job that was cancelled because it had expired.
 EXPIRED = "expired"
 
+#: The fingerprint of a dead job that is no incident: its error is in a Celery task's ``throws``.
+EXPECTED = "expected"
+
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2
 

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
+from typing import Any, Final
 
 from ..definitions.attempts.context import JobContext, is_final_error
 from ..definitions.attempts.errors import class_path, fingerprint_of, message_of, traceback_of
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..outcomes import Snooze
+from ..states import EXPECTED
 from ..store.finish import Ending
+
+#: An attribute of a task's exception: whether it is in the task's ``throws``.
+IS_IN_THROWS: Final = "is_in_throws_for_pgjobs"
 
 
 class Continuation(Snooze):
@@ -44,6 +48,8 @@ class TaskLifecycle(Lifecycle):
 
     def amend(self, ending: Ending, context: JobContext, error: BaseException) -> Ending:
         """Store a retry's message, and skip the hook for an error that Celery has dealt with."""
+        if vars(error).get(IS_IN_THROWS):
+            ending = replace(ending, fingerprint=EXPECTED)
         if type(error) is not Continuation:
             return replace(ending, runs_hook=not is_final_error(context, error))
         return replace(

@@ -26,7 +26,7 @@ from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import MAX_ATTEMPTS, Outgoing
 from .connections import kept_connection
-from .endings import Continuation
+from .endings import IS_IN_THROWS, Continuation
 from .messages import stamps_of
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
@@ -105,7 +105,8 @@ class TaskRun:
         if self.strands_chord:
             error = IgnoredInChord("The chord's body can't run until this task returns a result.")
         if error is not None and not isinstance(error, Ignore | Retry):
-            if isinstance(error, (Reject, self.task.throws or ())):
+            vars(error)[IS_IN_THROWS] = is_in_throws = isinstance(error, self.task.throws or ())
+            if is_in_throws or isinstance(error, Reject):
                 vars(error)[IS_EXPECTED] = True
             raise_reported(self.context, error)
 

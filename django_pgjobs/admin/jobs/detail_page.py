@@ -29,7 +29,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...states import FINAL, JobStatus
+from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
@@ -306,6 +306,9 @@ def _count_others(
 ) -> dict[str, Any] | None:
     """Return the number of other jobs that died of the same error, with links to them."""
     if isinstance(job, ActiveJob) or job.status != JobStatus.DEAD or not job.fingerprint:
+        return None
+    if job.fingerprint == EXPECTED:
+        # All expected errors share it.
         return None
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint

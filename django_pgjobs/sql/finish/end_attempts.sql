@@ -156,8 +156,8 @@ recorded AS (
         owned.error_class,
         owned.error_message,
         owned.traceback,
-        -- An expiry belongs to no error group.
-        nullif(owned.fingerprint, @expired()),
+        -- An expiry or an expected error belongs to no error group.
+        nullif(nullif(owned.fingerprint, @expired()), @expected()),
         @release_of(owned.locked_by),
         owned.log
     FROM owned

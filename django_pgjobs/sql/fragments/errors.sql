@@ -2,3 +2,6 @@
 
 -- fingerprint_of(cause): the fingerprint that groups the errors with this cause.
 substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)
+
+-- expected(): the fingerprint of a dead job that is no incident, as in states.EXPECTED.
+'expected'

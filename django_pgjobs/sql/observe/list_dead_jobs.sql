@@ -1,4 +1,4 @@
--- list_dead_jobs: group recently dead jobs by error, the largest group first.
+-- list_dead_jobs: group recently dead jobs by unexpected error, the largest group first.
 --
 -- since    timestamptz  only jobs that died after this time
 -- tenants  bigint[]     only these tenants; null for all
@@ -31,6 +31,7 @@ FROM (
         jobs_completed.completed_at
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
+        AND jobs_completed.fingerprint IS DISTINCT FROM @expected()
         AND jobs_completed.completed_at > %(since)s::timestamptz
         AND @is_of_tenants(jobs_completed)
     ORDER BY jobs_completed.id DESC

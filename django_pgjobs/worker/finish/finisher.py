@@ -38,7 +38,7 @@ from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
 from ..run.connection_cleanup import close_connections
 from ..run.endings import released
-from ..run.reporting import ReportThread, report, was_interrupted
+from ..run.reporting import ReportThread, is_expected, report, was_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded
@@ -226,7 +226,9 @@ class Finisher(ServiceThread):
                 recorded.append((attempt.job, outcome))
                 ending = outcome if isinstance(outcome, Ending) else None
                 how = _measured_as(ending, job) if ending else job.outcome
-                noted.append((attempt, how, job.status))
+                # The metric of dead jobs has an alert.
+                status = JobStatus.FAILED if ending and is_expected(ending) else job.status
+                noted.append((attempt, how, status))
                 if ending or attempt.report:
                     self._report(attempt, job)
                 if job.batch_id is not None:

@@ -28,7 +28,7 @@ from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
 from ...sentry import find_reporter
 from ...sentry.marks import IS_REPORTED
-from ...states import FAILURES, FINAL, JobStatus
+from ...states import EXPECTED, FAILURES, FINAL, JobStatus
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Ending
 from ...store.maintenance.upkeep import ReapedAttempt
@@ -141,6 +141,8 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         return
     # isinstance() would read the error's __class__, which the project can override.
     is_error = outcome in FAILURES and not issubclass(type(error), Retry)
+    if is_expected(attempt.outcome):
+        is_dead = is_error = False
     log(
         logging.ERROR if is_dead else logging.WARNING if is_error else logging.INFO,
         "job %s: id=%s name=%s attempt=%s/%s queue=%s tenant=%s duration_ms=%.1f worker=%s",
@@ -156,6 +158,11 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         exc_info=error if is_error else None,
         extra=extra | _tell_sentry(attempt, error, stored),
     )
+
+
+def is_expected(outcome: AttemptOutcome | None) -> bool:
+    """Return whether an attempt has failed with an error that should alert no one."""
+    return isinstance(outcome, Ending) and outcome.fingerprint == EXPECTED
 
 
 def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:
