@@ -56,6 +56,9 @@ EXPIRED = "expired"
 #: The fingerprint of a dead job that is no incident: its error is in a Celery task's ``throws``.
 EXPECTED = "expected"
 
+#: The name of the hook that tells Celery of a task's end.
+SETTLE = "django_pgjobs.celery.settle"
+
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2
 

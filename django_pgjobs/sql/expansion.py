@@ -18,7 +18,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
-from ..states import SUSPECT_AFTER
+from ..states import SETTLE, SUSPECT_AFTER
 
 FOLDER: Final = "fragments"
 
@@ -27,6 +27,7 @@ _USE: Final = re.compile(r"@(\w+)\(")
 _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
 _CONSTANTS: Final = {
+    "SETTLE": f"'{SETTLE}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
 }

@@ -48,7 +48,7 @@ class Person:
         tag: a job tag, as in ``using(tags=["customer:42"])``.
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
             date, time or email address matches in any ordinary spelling. The top level of an
-            outbox event's data counts as arguments too.
+            outbox event's data counts as arguments too, and so do those of a Celery task.
         text: case-insensitive text anywhere in a job, such as an email address.
 
     Raises:
@@ -84,7 +84,8 @@ class Erasure:
     """The result of an erasure.
 
     Attributes:
-        jobs: the number of jobs erased, including those that were cancelled first.
+        jobs: the number of jobs erased, including those that were cancelled first, and
+            Celery tasks of which only a result was left.
         attempts: the number of attempts whose errors were removed.
         schedules: the number of schedules deleted.
         entries: the number of audit log entries erased.
@@ -92,7 +93,8 @@ class Erasure:
             locked, so they weren't cancelled. Erase again.
         declared: schedules that can't be deleted because they are declared in code.
         unreadable: jobs and schedules whose arguments couldn't be read for the search, as in
-            "job 7". Unless a file is lost, erase again from a process that has their key.
+            "job 7". Unless a file is lost, erase again from a process that has their key
+            and their Celery serializer.
         lost_files: for each argument file of those jobs that was deleted or changed, a message
             that names the job and the file. Restore the file or purge the job.
     """
@@ -135,6 +137,7 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
         # A job may have been redriven meanwhile.
         done.running += _unfinished(part)
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
+            search.tasks.erase_results(_task_ids(part))
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
@@ -142,7 +145,11 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = search.texts if tenants is None else set()
         done.entries = sum(erase_text(connection, text) for text in texts)
-        if done.schedules or texts:
+        results = search.find_other_results()
+        for start in range(0, len(results), BATCH):
+            search.tasks.erase_results(results[start : start + BATCH])
+        done.jobs += len(results)
+        if done.schedules or texts or results:
             details = {"schedules": done.schedules, "entries": done.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
     done.unreadable = sorted(search.unreadable)
@@ -160,18 +167,20 @@ def count(*persons: Person) -> int:
     require_all_rows()
     search = Search(persons, None)
     jobs = {*search.find(ActiveJob), *search.find(CompletedJob)}
-    return len({*jobs, *find_erasable_hooks(jobs)}) + len(search.find(CronSchedule))
+    others = len(search.find(CronSchedule)) + len(search.find_other_results())
+    return len({*jobs, *find_erasable_hooks(jobs)}) + others
 
 
 def find_unmatched(persons: list[Person]) -> list[Person]:
     """Return the persons who have no job or schedule on this shard. Raises like ``count``."""
     require_all_rows()
+    everyone = Search(tuple(persons), None)
+    left = [Search((one,), None, everyone) for one in persons]
     for model in (ActiveJob, CronSchedule, CompletedJob):
         # Scan the table once, and only its matches for each person.
-        if persons and (ids := Search(tuple(persons), None).find(model)):
-            for part in batched(ids, BATCH):
-                persons = [one for one in persons if not Search((one,), None).find(model, part)]
-    return persons
+        for part in batched(everyone.find(model) if left else [], BATCH):
+            left = [one for one in left if not one.find(model, part)]
+    return [one.persons[0] for one in left if not one.find_other_results()]
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
@@ -198,6 +207,11 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
 
 def _unfinished(ids: list[JobId]) -> list[Any]:
     return sorted(ActiveJob.objects.filter(pk__in=ids).values_list("pk", flat=True))
+
+
+def _task_ids(ids: list[JobId]) -> list[str]:
+    tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery")
+    return [str(meta["celery"]) for meta in tasks.values_list("meta", flat=True)]
 
 
 def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:

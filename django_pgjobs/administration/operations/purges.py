@@ -16,6 +16,7 @@ from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from ..filters import JobFilter
+from ..privacy.purged_tasks import prepare_purge
 from .reasons import check_reason
 from .results import Result
 from .selection import find_batches, retry_locked, wanted_ids, within_reach
@@ -41,7 +42,7 @@ def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
     """Permanently delete jobs, finished or not. Running jobs are skipped.
 
     A job that depends on a purged job won't run, unless the purged job had succeeded. The audit
-    log keeps the ids and the reason.
+    log keeps the ids and the reason. An unfinished Celery task is revoked, and its chord fails.
 
     Raises:
         PermissionRequired: the actor may not purge jobs.
@@ -72,6 +73,6 @@ def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
         cancel_superseded(get_connection(), ids)
-        found = purge_jobs(get_connection(), ids)
+        found = purge_jobs(get_connection(), prepare_purge(ids))
         record_jobs(actor, "purge jobs", found, reason)
     return found

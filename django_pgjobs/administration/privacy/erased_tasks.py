@@ -10,17 +10,21 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final
 
 from ...conf import get_connection
 from ...definitions.arguments.encryption import stored_arguments
+from ...definitions.registry import registry
 from ...exceptions import PgJobsError
 from ...models import ActiveJob, CompletedJob
+from ...states import SETTLE as SETTLE  # noqa: PLC0414
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
+from .task_formats import read_message
 
-#: The name of the hook of every task.
-SETTLE: Final = "django_pgjobs.celery.settle"
+#: The hook's queue, which every worker serves.
+SETTLE_QUEUE: Final = "pgjobs.celery"
 
 #: The reason with which an erasure cancels jobs.
 REASON: Final = "Data is erased."
@@ -57,32 +61,54 @@ def keeping_outlines(ids: list[JobId], texts: Collection[str]) -> Iterator[None]
     hooks = find_hook_jobs(get_connection(), ids)
     waiting = ActiveJob.objects.filter(pk__in=list(hooks), job_name=SETTLE)
     parents = [hooks[hook_id] for hook_id in waiting.values_list("pk", flat=True)]
-    outlines = {job.pk: outline_of(job) for job in CompletedJob.objects.filter(pk__in=parents)}
+    jobs = CompletedJob.objects.filter(pk__in=parents)
+    outlines = {job.pk: outline_of(job, with_custom=True) for job in jobs}
     yield
     for job_id, outline in outlines.items():
-        stored = json.dumps(outline, ensure_ascii=False).lower()
-        if outline and not any(text.lower() in stored for text in texts):
-            CompletedJob.objects.filter(pk=job_id).update(meta={OUTLINE: outline})
+        stored = json.dumps(outline, ensure_ascii=False, default=str)
+        if outline and not any(text.lower() in stored.lower() for text in texts):
+            CompletedJob.objects.filter(pk=job_id).update(meta={OUTLINE: json.loads(stored)})
 
 
-def outline_of(job: CompletedJob) -> dict[str, Any] | None:
-    """Return what Celery needs of a task's request to end it; only the id unless it is JSON."""
+def outline_of(
+    job: ActiveJob | CompletedJob,
+    *,
+    with_custom: bool = False,
+    with_errback_arguments: bool = False,
+) -> dict[str, Any] | None:
+    """Return what Celery needs of a task's request to end it; only the id if it can't be read.
+
+    For ``with_custom``, see ``read_message``.
+    """
     meta = job.meta or {}
     if "celery" not in meta:
         return meta.get(OUTLINE)
     outline = {"id": meta["celery"], "task": job.job_name}
+    if with_custom:
+        # The project's Celery app may register serializers.
+        registry.discover()
     with suppress(PgJobsError, AttributeError, LookupError, TypeError, ValueError):
-        message = stored_arguments(job)
-        headers, embed = json.loads(message["envelope"])["headers"], json.loads(message["body"])[2]
+        headers, (_, _, embed) = read_message(stored_arguments(job), with_custom=with_custom)
         outline |= {name: headers.get(name) for name in ("group", "group_index")}
-        outline |= {name: _without_arguments(embed.get(name)) for name in ("chord", "chain")}
+        for name in ("chord", "chain"):
+            outline[name] = _outline(embed.get(name), with_errback_arguments)
+        outline["errbacks"] = _errbacks(embed.get("errbacks"), with_errback_arguments)
     return outline
 
 
-def _without_arguments(signature: Any) -> Any:
+def _errbacks(given: Any, with_arguments: bool) -> list[Any]:
+    errbacks = [given] if isinstance(given, dict) else list(given or ())
+    if with_arguments:
+        return errbacks
+    # One that has arguments can't be called without them.
+    return [_outline(one, False) for one in errbacks if not (one.get("args") or one.get("kwargs"))]
+
+
+def _outline(signature: Any, with_errback_arguments: bool) -> Any:
     """Return the names and ids in a signature, or in a list of them."""
-    if isinstance(signature, list):
-        return [_without_arguments(one) for one in signature]
+    inner = partial(_outline, with_errback_arguments=with_errback_arguments)
+    if isinstance(signature, list | tuple):
+        return [inner(one) for one in signature]
     if signature is None:
         return None
     kind, given = signature.get("subtask_type"), signature.get("options") or {}
@@ -91,21 +117,13 @@ def _without_arguments(signature: Any) -> Any:
         for name in ("task_id", "group_id", "group_index", "queue")
         if name in given
     }
-    options |= {
-        name: _without_arguments(given[name]) for name in ("chord", "chain") if given.get(name)
-    }
-    errbacks = given.get("link_error") or []
-    # One that has arguments can't be called without them.
-    options["link_error"] = [
-        _without_arguments(one)
-        for one in (errbacks if isinstance(errbacks, list) else [errbacks])
-        if not (one.get("args") or one.get("kwargs"))
-    ]
+    options |= {name: inner(given[name]) for name in ("chord", "chain") if given.get(name)}
+    options["link_error"] = _errbacks(given.get("link_error"), with_errback_arguments)
     parts = _CANVASES.get(kind, ())
     return {
         "task": signature["task"],
         "args": [],
-        "kwargs": {name: _without_arguments(signature["kwargs"].get(name)) for name in parts},
+        "kwargs": {name: inner(signature["kwargs"].get(name)) for name in parts},
         "options": options,
         "subtask_type": kind if parts else None,
         "immutable": signature.get("immutable", False),

@@ -16,7 +16,7 @@ from django.db.models import Exists, F, Func, OuterRef, Q, Value
 from django.db.models.fields.json import KeyTransform
 from django.db.models.functions import Cast
 
-from ...conf import get_connection
+from ...conf import get_connection, get_shards
 from ...definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.arguments.payloads import encode
@@ -33,6 +33,8 @@ from ...store.connections.hidden_values import bound_on_server
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within
 from .spellings import Spellings, spell_uuids
+from .task_formats import read_message
+from .task_search import PAGE, TaskSearch
 
 if TYPE_CHECKING:
     from ..operations.erasure import Person
@@ -80,12 +82,17 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
 
 @dataclass
 class Search:
-    """A full scan for a person's data, which remembers the rows that it couldn't read."""
+    """A full scan for a person's data, which remembers the rows that it couldn't read.
+
+    ``wider`` is an earlier search for these persons and others.
+    """
 
     persons: tuple[Person, ...]
     tenants: Tenants
+    wider: Search | None = None
     unreadable: set[str] = field(default_factory=set)
     lost_files: set[str] = field(default_factory=set)
+    _results_with_job: set[str] = field(default_factory=set)
 
     @cached_property
     def arguments(self) -> list[tuple[str, Spellings]]:
@@ -103,6 +110,22 @@ class Search:
         texts |= {json.dumps(text)[1:-1] for text in texts if '"' in text}
         return texts | {encode(text)[1:-1] for text in texts}
 
+    @cached_property
+    def tasks(self) -> TaskSearch:
+        """The search in Celery's messages and results."""
+        return TaskSearch(self.arguments, self.texts, self.wider.tasks if self.wider else None)
+
+    def find_other_results(self) -> list[str]:
+        """Return the ids of the tasks with a matching result, but no job that ``find`` has seen.
+
+        Those have no tenant. They count for the last shard, because all shards share the results,
+        and the others need them to find their jobs.
+        """
+        is_last = get_connection().alias == list(get_shards())[-1]
+        if self.tenants is not None or not (is_last and (self.arguments or self.texts)):
+            return []
+        return sorted(self.tasks.results.keys() - self._results_with_job)
+
     def find(self, model: type[Any], among: list[Any] | None = None) -> list[Any]:
         """Return the sorted ids of the rows with the person's data, optionally ``among`` some."""
         found: set[Any] = set()
@@ -113,6 +136,9 @@ class Search:
                 found.update(self._find_arguments(rows))
                 if self.arguments or self.texts:
                     opaque = rows.filter(Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK))
+                    if model is not CronSchedule:
+                        found.update(self._find_tasks(rows, found))
+                        opaque = opaque.filter(Q(meta__isnull=True) | ~Q(meta__has_key="celery"))
                     for row in opaque.only("payload", "job_name", "tenant_id"):
                         if row.pk not in found and self._is_about(row):
                             found.add(row.pk)
@@ -150,6 +176,19 @@ class Search:
                 found = values.filter(_value__isnull=False).values_list("pk", "_value")
                 yield from (pk for pk, value in found if wanted.matches(value))
 
+    def _find_tasks(self, jobs: models.QuerySet[Any], found: set[Any]) -> Iterator[Any]:
+        """Yield the ids of the Celery tasks whose message or result has the person's data."""
+        tasks = jobs.filter(meta__has_key="celery")
+        rest = tasks = tasks.only("payload", "job_name", "tenant_id", "meta")
+        while page := list(rest[:PAGE]):
+            for row in page:
+                if (task_id := str(row.meta["celery"])) in self.tasks.results:
+                    self._results_with_job.add(task_id)
+                    yield row.pk
+                elif row.pk not in found and self._is_about(row, is_task=True):
+                    yield row.pk
+            rest = tasks.filter(pk__gt=page[-1].pk)
+
     def _find_encrypted_steps(self, jobs: models.QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the jobs with one of the texts in an encrypted step or message."""
         for job_id, tenant_id, name, stored in _encrypted_values(jobs):
@@ -161,8 +200,10 @@ class Search:
             if any(text.lower() in value for text in self.texts):
                 yield job_id
 
-    def _is_about(self, row: ActiveJob | CompletedJob | CronSchedule) -> bool:
-        """Return whether a row's encrypted arguments or argument files match the person."""
+    def _is_about(
+        self, row: ActiveJob | CompletedJob | CronSchedule, *, is_task: bool = False
+    ) -> bool:
+        """Return whether a row's encrypted arguments, files or message match the person."""
         try:
             remaining, lost = read_remaining_files(row.payload)
             payload = decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id)
@@ -176,6 +217,12 @@ class Search:
             return False
         if self._matches(payload, row.job_name):
             return True
+        if is_task:
+            message = read_message(payload, with_custom=True)
+            if self.tasks.is_in_message(message):
+                return True
+            if isinstance(message.body, bytes):
+                self.unreadable.add(f"job {row.pk}")
         for problem in lost:
             self.unreadable.add(f"job {row.pk}")
             self.lost_files.add(f"Job {row.pk}: {problem}")

@@ -50,6 +50,13 @@ class Spellings:
         except UndecodablePayload:
             return False
 
+    def is_spelled_by(self, value: Any) -> bool:
+        """Like ``matches``, for the decoded argument of a Celery task, which can be anything."""
+        try:
+            return _key_of(value) in self._keys
+        except (RecursionError, TypeError, ValueError):
+            return False
+
 
 def spell_uuids(text: str) -> set[str]:
     """Return the text, and the text with its UUIDs in both cases, with and without dashes."""

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import inspect
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import timedelta
 from fractions import Fraction
+from functools import cache, partial
 from math import ceil
 from typing import Any, Final, cast
 
 from celery.utils.time import rate
 
 from ...administration.privacy.erased_tasks import SETTLE
+from ...administration.privacy.task_search import PARAMETERS
 from ...definitions.attempts.context import JobContext
 from ...definitions.definition import queue_problems
 from ...definitions.gates.limits import Limit
@@ -24,7 +27,7 @@ from .. import internals
 from ..broker.sending import MAX_ATTEMPTS, TaskDefinition
 from ..runs import hold_replacements
 from .delivery import run_task
-from .settling import SETTLE_QUEUE, settle_task
+from .settling import SETTLE_QUEUE, settle_purged, settle_task
 
 __all__ = ["TaskDefinition", "definition_of", "pool_of", "register"]
 
@@ -80,6 +83,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
     def run(context: JobContext, *, envelope: str, body: str) -> None:
         run_task(task, context, envelope, body)
 
+    vars(run)[PARAMETERS] = cache(partial(_positional_parameters, task))
     retry_on: list[type[Exception]] = []
     if task.acks_late:
         retry_on = [ProcessDied] if _acks_on_timeout(task) else [ProcessDied, JobTimeout]
@@ -97,6 +101,12 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
     )
 
 
+def _positional_parameters(task: Any) -> list[str]:
+    # With autoretry_for, run() wraps the bound method, which signature() follows.
+    parameters = inspect.signature(task.run).parameters.values()
+    return [one.name for one in parameters if one.kind < one.VAR_POSITIONAL]
+
+
 def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
     """Let error messages and the admin show the task's module and description."""
     run.__module__, run.__doc__ = task.__module__, task.__doc__
@@ -105,9 +115,12 @@ def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
 
 
 def _settle_definition(app: Any) -> TaskDefinition:
-    # Without arguments, so that the history has no second copy of the message.
-    def settle(context: JobContext) -> None:
-        settle_task(app, context)
+    # Without the task's arguments, so that the history has no second copy of the message.
+    def settle(context: JobContext, outline: str | None = None) -> None:
+        if outline is None:
+            settle_task(app, context)
+        else:
+            settle_purged(app, outline)
 
     return TaskDefinition(
         name=SETTLE, function=settle, queue=SETTLE_QUEUE, max_attempts=MAX_ATTEMPTS, pool=THREADS

@@ -6,14 +6,15 @@ dead or cancelled, after a crash, a hard time limit, a lost lease or an operator
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import TaskRevokedError, WorkerLostError
+from kombu.utils import json
 
-from ...administration.privacy.erased_tasks import OUTLINE, REASON, outline_of
+from ...administration.privacy.erased_tasks import OUTLINE, REASON, SETTLE_QUEUE, outline_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.errors import class_path
@@ -28,8 +29,7 @@ from ..messages import task_id_of
 from ..results import end_steps
 from .delivery import Delivery, report_undecodable
 
-#: The hook's queue, which every worker serves.
-SETTLE_QUEUE: Final = "pgjobs.celery"
+__all__ = ["SETTLE_QUEUE", "settle_purged", "settle_task"]
 
 
 def settle_task(app: Any, context: JobContext) -> None:
@@ -38,7 +38,8 @@ def settle_task(app: Any, context: JobContext) -> None:
     if job is None:
         return
     is_erased = OUTLINE in (job.meta or ())
-    outline = outline_of(job) if is_erased or (job.error_message or "").endswith(REASON) else None
+    is_private = is_erased or (job.error_message or "").endswith(REASON)
+    outline = outline_of(job, with_custom=True) if is_private else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
     task = app.tasks.get(job.job_name)
@@ -48,12 +49,26 @@ def settle_task(app: Any, context: JobContext) -> None:
         return
     if outline and (is_erased or "chain" in outline):
         # Even if the message is still there: result_extended would store its arguments.
-        request = Context({**outline, "args": (), "kwargs": {}})
-        # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
-        revoked = TaskRevokedError("erased")
-        backend.mark_as_failure(task_id, revoked, request=request, state=states.REVOKED)
+        _revoke(backend, outline, "erased")
+    elif task is None and job.status == JobStatus.CANCELLED:
+        _revoke(backend, outline_of(job, with_custom=True), "revoked")
     else:
         _report(app, backend, context, job, task_id)
+
+
+def settle_purged(app: Any, encoded: str) -> None:
+    """Report the end of a task of which only an outline is left."""
+    if outline := json.loads(encoded):
+        backend = app.tasks.get(outline["task"], app).backend
+        if not internals.has_succeeded(backend, outline["id"]):
+            _revoke(backend, outline, "purged")
+
+
+def _revoke(backend: Any, outline: Any, reason: str) -> None:
+    request = Context({**outline, "args": (), "kwargs": {}})
+    # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
+    error = TaskRevokedError(reason)
+    backend.mark_as_failure(request.id, error, request=request, state=states.REVOKED)
 
 
 def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task_id: str) -> None:

@@ -12,6 +12,7 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from ...administration.operations.erasure import Erasure, Person, count, erase, find_unmatched
+from ...administration.privacy.task_search import parameters_of
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
@@ -28,8 +29,9 @@ _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
 
 _NOTHING: Final = (
     "Nothing matched. Tags, argument names and most argument values are case-sensitive: compare "
-    "them with a job in pgjobs_show, or try --text, which ignores case. Only --text finds Celery "
-    "tasks. The jobs may also be erased already, or past the retention period."
+    "them with a job in pgjobs_show, or try --text, which ignores case and also finds the "
+    "unnamed arguments of Celery tasks. The jobs may also be erased already, or past the "
+    "retention period."
 )
 
 
@@ -124,7 +126,8 @@ class Command(ShardCommand):
         if done.unreadable:
             raise CommandError(
                 f"{len(done.unreadable)} jobs and schedules, such as {done.unreadable[0]}, can't "
-                "be decrypted and were not searched. Run this command again with their key."
+                "be decrypted and were not searched. Run this command again with their key, "
+                "or with the serializer of a Celery task that can't be decoded."
             )
         if done.running:
             ids = ", ".join(map(str, done.running))
@@ -152,6 +155,7 @@ def _read_list() -> dict[int, Person]:
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
     """Yield a warning for each likely mistake, which the matches of other options would hide."""
     known = {name for job in registry for name in job.signature.parameters}
+    known |= {name for job in registry for name in parameters_of(job.name)}
     for person in persons:
         for name in person.arguments.keys() - known:
             if close := nearest(name, known):

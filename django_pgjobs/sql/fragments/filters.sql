@@ -5,7 +5,9 @@
     AND (%(batch_id)s::bigint IS NULL OR @job.batch_id = %(batch_id)s::bigint)
 
 -- matches_unfinished_filter(job): whether a row of jobs_active also has its status and time of enqueue.
+-- The hooks of Celery tasks match only by name or queue: purging or cancelling one leaves a chord waiting.
 @matches_filter(@job)
+    AND (@job.job_name <> @SETTLE OR %(job_name)s::text IS NOT NULL OR %(queue)s::text IS NOT NULL)
     AND (%(status)s::job_status IS NULL OR @job.status = %(status)s::job_status)
     AND (%(since)s::timestamptz IS NULL OR @job.created_at >= %(since)s::timestamptz)
     AND (%(until)s::timestamptz IS NULL OR @job.created_at < %(until)s::timestamptz)

@@ -2,16 +2,27 @@
 
 from __future__ import annotations
 
+import os
+import zlib
+from collections import OrderedDict
+from datetime import timedelta
+from types import SimpleNamespace
+from uuid import uuid4
+
 import pytest
 from celery import chord, group
 from django.db import connection
+from kombu import serialization
+from kombu.utils import json
 
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
 from django_pgjobs.administration.privacy.erased_tasks import REASON
+from django_pgjobs.administration.privacy.erasure_search import Search
+from django_pgjobs.celery import ResultBackend
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.models import ActiveJob
-from django_pgjobs.testing import run_jobs
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import url
 
 from . import tasks
@@ -139,3 +150,123 @@ def test_the_admin_role_can_erase_an_encrypted_task(settings, admin_client):
     assert admin_client.get(url("completedjob", "change", job.pk)).status_code == 200
     run_jobs()
     assert result.state == "REVOKED"
+
+
+@pytest.fixture(params=["pickle gzip", "json", "json bzip2", "pickle", "yaml", "packed"])
+def wire(request, app, monkeypatch):
+    """Return the options for a serializer and a compression."""
+    serialization.register(
+        "packed",
+        lambda value: zlib.compress(json.dumps(value).encode()),
+        lambda data: json.loads(zlib.decompress(data)),
+        "application/x-packed",
+        "binary",
+    )
+    monkeypatch.setitem(app.conf, "accept_content", ["json", "pickle", "yaml", "packed"])
+    yield dict(zip(("serializer", "compression"), request.param.split(), strict=False))
+    serialization.unregister("packed")
+
+
+def erased(**person):
+    person = operations.Person(**person)
+    count, unmatched = erasure.count(person), erasure.find_unmatched([person])
+    done = operations.erase(person)
+    assert (done.jobs, done.unreadable, not unmatched) == (count, [], count > 0)
+    return count
+
+
+class TestFinding:
+    @pytest.mark.parametrize("encrypts", [False, True])
+    def test_arguments_in_any_format(self, settings, wire, encrypts):
+        settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypts, "ENCRYPTION_KEYS": [new_key()]}
+        for args, kwargs in [([42, 1], {}), ([], {"x": "42"}), ([1, 42], {}), ([["Zoë Li"]], {})]:
+            tasks.add.app.send_task("shop.add", args, kwargs, argsrepr="hidden", **wire)
+
+        assert erased(arguments={"x": "42"}) == 2
+        assert erased(text="ZOË LI") == 1
+        assert ActiveJob.objects.of_job("shop.add").count() == 1
+
+    @pytest.mark.parametrize("serializer", ["pickle", "json"])
+    def test_a_uuid_for_a_bound_task(self, serializer):
+        tasks.count_down.apply_async([key := uuid4()], serializer=serializer)
+        tasks.count_down.apply_async([float("nan")], serializer=serializer)
+
+        assert erased(arguments={"number": key.hex}) == 1
+
+    def test_arguments_of_tasks_that_are_not_sent_yet(self):
+        (tasks.keep.s() | tasks.add.si(42, 1)).delay()
+        (tasks.keep.s() | tasks.add.s(x=42)).delay()
+        tasks.add.starmap([(1, 2), (42, 1)]).delay()
+        # This one is y.
+        (tasks.keep.s() | tasks.add.s(42)).delay()
+
+        assert erased(arguments={"x": 42}) == 3
+
+    def test_pickled_objects_without_running_their_code(self, tmp_path):
+        class Folder:
+            def __reduce__(self):
+                return os.mkdir, (str(tmp_path / "made"),)
+
+        user = SimpleNamespace(names=OrderedDict(full="Zoë Li"), home=Folder())
+        user.manager = user
+        tasks.keep.apply_async([user], serializer="pickle", argsrepr="hidden")
+
+        assert erased(text="someone else") == 0
+        assert erased(text="Zoë Li") == 1
+        assert not (tmp_path / "made").exists()
+
+    def test_an_unknown_serializer_is_reported(self):
+        serialization.register("gone", lambda value: b"???", None, "application/x-gone", "binary")
+        tasks.keep.apply_async(serializer="gone")
+        serialization.unregister("gone")
+
+        assert len(operations.erase(operations.Person(text="Zoë Li")).unreadable) == 1
+
+
+class TestResults:
+    def test_that_of_an_erased_task_is_deleted(self, app, monkeypatch):
+        monkeypatch.setitem(app.conf, "result_extended", False)
+        theirs, other = tasks.add.delay(42, 1), tasks.add.delay(1, 42)
+        run_jobs()
+
+        assert erased(arguments={"x": 42}) == 1
+        assert (theirs.state, other.state) == ("PENDING", "SUCCESS")
+
+    def test_one_with_the_text_erases_its_job(self):
+        tasks.add.delay("Mal", "colm")
+        run_jobs()
+
+        assert erased(text="Malcolm") == 1
+        assert tables_with("colm") == []
+
+    def test_one_without_a_job_is_found_in_any_format(self, app, wire, monkeypatch):
+        monkeypatch.setitem(app.conf, "result_compression", wire.get("compression"))
+        options = {"global_keyprefix": "shop"}
+        monkeypatch.setitem(app.conf, "result_backend_transport_options", options)
+        backend = ResultBackend(app=app, serializer=wire["serializer"])
+        backend.mark_as_done("theirs", {"name": "Zoë Li"})
+        backend.mark_as_done("other", {"name": "Al"})
+        of_tenant = Search((operations.Person(text="Zoë Li"),), frozenset({7}))
+
+        assert of_tenant.find_other_results() == []
+        assert erased(text="Zoë Li") == 1
+        assert (backend.get_state("theirs"), backend.get_state("other")) == ("PENDING", "SUCCESS")
+
+    def test_extended_ones_are_found_by_argument(self):
+        result = tasks.add.delay(42, 1)
+        run_jobs()
+        CompletedJob.objects.all().delete()
+
+        assert erased(arguments={"x": 42}) == 1
+        assert result.state == "PENDING"
+
+    def test_an_open_chord_loses_its_copy_and_fails(self, app):
+        header = [tasks.add.s("Mal", "colm"), tasks.add.s(1, 2).set(countdown=60)]
+        result = chord(header, tasks.keep.s(), app=app).delay()
+        run_jobs()
+
+        assert erased(text="Malcolm") == 1
+        assert tables_with("Malcolm") == []
+        advance(timedelta(minutes=2))
+        run_jobs()
+        assert result.state == "FAILURE"

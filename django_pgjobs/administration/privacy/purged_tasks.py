@@ -1,0 +1,83 @@
+"""Purge a Celery task without leaving its result, its chain or its chord waiting forever.
+
+The task's hook would find no job to read. So the purge enqueues one that has the task's outline.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from importlib import import_module
+from typing import Any
+
+from django.db.models import QuerySet
+
+from ...conf import get_connection
+from ...definitions.definition import JobDefinition
+from ...exceptions import EnqueueError
+from ...models import ActiveJob, CompletedJob
+from ...producer.enqueueing import new_job
+from ...producer.inserting import insert_jobs
+from ...producer.options import EnqueueOptions
+from ...states import SETTLE, JobStatus
+from ...store.execute import JobId
+from ...store.gates.hooks import find_hook_jobs
+from .erased_tasks import SETTLE_QUEUE, outline_of
+
+
+class _Hook(JobDefinition):
+    __slots__ = ()
+
+    # An outline can be as large as a task's message.
+    is_foreign = True
+
+
+def _not_here(*, outline: str) -> None:
+    raise EnqueueError("This definition is only for enqueueing the hook.")
+
+
+def prepare_purge(ids: list[JobId]) -> list[JobId]:
+    """Lock the tasks whose end Celery has yet to learn of, and enqueue a hook for each.
+
+    Return the jobs that the caller must purge in this transaction: all but the tasks that are
+    running or locked, or whose hook is.
+    """
+    tasks = ActiveJob.objects.filter(pk__in=ids, meta__has_key="celery")
+    unsettled = _ids_of(tasks)
+    locked = _lock(tasks) if unsettled else []
+    parents = find_hook_jobs(get_connection(), ids)
+    hooks = ActiveJob.objects.filter(pk__in=list(parents), job_name=SETTLE)
+    unsettled |= {parents[hook_id] for hook_id in _ids_of(hooks)}
+    # These hooks can't start before the commit, and then do nothing, so Celery is told once.
+    locked += _lock(CompletedJob.objects.filter(pk__in=[parents[one.pk] for one in _lock(hooks)]))
+    if locked:
+        _enqueue_hooks(locked)
+    busy = unsettled - {job.pk for job in locked}
+    return [job_id for job_id in ids if job_id not in busy]
+
+
+def _ids_of(jobs: QuerySet[Any]) -> set[JobId]:
+    return set(jobs.values_list("pk", flat=True))
+
+
+def _lock(jobs: QuerySet[Any]) -> list[Any]:
+    return list(jobs.exclude(status=JobStatus.RUNNING).select_for_update(skip_locked=True))
+
+
+def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
+    hook = _Hook(name=SETTLE, function=_not_here, queue=SETTLE_QUEUE)
+    jobs = [
+        new_job(hook, EnqueueOptions().changed(tenant=task.tenant_id), {"outline": _encode(task)})
+        for task in tasks
+        if task.status != JobStatus.COMPLETED
+    ]
+    # Like any hook: on the task's shard, and regardless of quotas.
+    insert_jobs(get_connection(), jobs)
+
+
+def _encode(task: ActiveJob | CompletedJob) -> str:
+    """Return a task's outline, with the arguments of its errbacks if JSON can hold them."""
+    with suppress(ImportError, TypeError, ValueError):
+        outline = outline_of(task, with_custom=True, with_errback_arguments=True)
+        return str(import_module("kombu.utils.json").dumps(outline))
+    return json.dumps(outline_of(task, with_custom=True), default=str)

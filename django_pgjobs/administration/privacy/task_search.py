@@ -1,0 +1,151 @@
+"""Find a person in the messages of Celery tasks, and in what our result backend has stored."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import date, time
+from decimal import Decimal
+from functools import cached_property
+from typing import Any, Final
+from uuid import UUID
+
+from django.db.models import QuerySet
+
+from ...conf import first_shard
+from ...definitions.registry import registry
+from ...models.celery import CeleryChordPart, CeleryResult
+from .spellings import Spellings
+from .task_formats import Message, read_result, walk
+
+#: An attribute of a task's handler: a function that returns the names of the task's parameters.
+PARAMETERS: Final = "task_parameters"
+
+#: In the key of a task's result, between Celery's ``global_keyprefix`` and the task's id.
+_TASK_KEY: Final = "celery-task-meta-"
+
+#: The number of messages or results that one query reads. Each may have megabytes.
+PAGE: Final = 200
+
+
+@dataclass
+class TaskSearch:
+    """The part of an erasure's search that knows Celery.
+
+    Attributes:
+        wider: a search for these persons and others, whose matches save a scan of the results.
+    """
+
+    arguments: Sequence[tuple[str, Spellings]]
+    texts: Collection[str]
+    wider: TaskSearch | None = None
+    _prefixes: set[str] = field(default_factory=lambda: {""})
+
+    def is_in_message(self, message: Message) -> bool:
+        """Return whether a task, or one that it will send, has the person's data."""
+        if isinstance(message.body, bytes):
+            return self._is_in(message.body)
+        args, kwargs, embed = message.body
+        return self._is_in([_Call(message.headers.get("task"), args, kwargs), embed])
+
+    @cached_property
+    def results(self) -> dict[str, list[Any]]:
+        """The stored results that have the person's data, by task id."""
+        found: dict[str, list[Any]] = {}
+        for task_id, content in self.wider.results.items() if self.wider else self._read_results():
+            if self._is_in(content):
+                found.setdefault(task_id, []).append(content)
+        return found
+
+    def erase_results(self, task_ids: Collection[str]) -> None:
+        """Delete the results of these tasks. A chord that still needs one of them will fail."""
+        if not task_ids:
+            return
+        found, results = self.results, CeleryResult.objects.using(first_shard())
+        keys = {prefix + _TASK_KEY + one: one for one in task_ids for prefix in self._prefixes}
+        stored = _scan(results.filter(pk__in=list(keys)), "key")
+        private = [key for key, value in stored if keys[key] in found or not _is_bare(value)]
+        results.filter(pk__in=private).delete()
+        # Without the row, the chord's body would run with a result missing.
+        _chord_parts().filter(task_id__in=task_ids).update(result=b"", is_success=False)
+
+    def _read_results(self) -> Iterator[tuple[str, Any]]:
+        # The project's Celery app may register serializers.
+        registry.discover()
+        results = CeleryResult.objects.using(first_shard()).filter(key__contains=_TASK_KEY)
+        for key, value in _scan(results, "key"):
+            prefix, _, task_id = key.partition(_TASK_KEY)
+            self._prefixes.add(prefix)
+            yield task_id, [task_id, _private_part(value)]
+        yield from _scan(_chord_parts(), "task_id")
+
+    def _is_in(self, value: Any) -> bool:
+        parts = list(walk(value))
+        text = "\0".join(map(_text_of, parts)).lower() if self.texts else ""
+        return any(one.lower() in text for one in self.texts) or any(
+            name == given and wanted.is_spelled_by(argument)
+            for part in (parts if self.arguments else ())
+            for given, argument in _arguments_of(part)
+            for name, wanted in self.arguments
+        )
+
+
+@dataclass
+class _Call:
+    task: Any
+    args: Any
+    kwargs: Any
+
+
+def parameters_of(name: str) -> Sequence[str]:
+    """Return the names of a task's positional parameters, or none if the task is unknown."""
+    definition = registry.find(name)
+    return getattr(definition.function, PARAMETERS, list)() if definition else ()
+
+
+def _arguments_of(value: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the arguments of a call or a signature, with their names."""
+    match value:
+        case _Call("celery.map" | "celery.starmap", _, {"task": {"task": task}, "it": [*items]}):
+            for item in items:
+                args = [item] if value.task == "celery.map" else item
+                yield from _arguments_of(_Call(task, args, {}))
+        case _Call(task, [*args], dict(kwargs)):
+            yield from zip(parameters_of(str(task)), args, strict=False)
+            yield from kwargs.items()
+        case {"task": task, "args": args, "kwargs": kwargs}:
+            # Celery may put a result before the others, and a guess could erase someone else.
+            yield from _arguments_of(_Call(task, args if value.get("immutable") else (), kwargs))
+
+
+def _text_of(value: Any) -> str:
+    if isinstance(value, bytes | bytearray):
+        return value.decode(errors="replace")
+    is_text = isinstance(value, str | int | float | Decimal | UUID | date | time | Exception)
+    return str(value) if is_text else ""
+
+
+def _private_part(result: Any) -> Any:
+    """Leave out Celery's own keys, ids and times, which a short text could match by chance."""
+    if not isinstance(result, dict):
+        return result
+    call = _Call(result.get("name"), result.get("args") or (), result.get("kwargs") or {})
+    return [call, result.get("result"), result.get("traceback")]
+
+
+def _is_bare(result: Any) -> bool:
+    """Return whether a result says only that its task was revoked, which ``get()`` needs."""
+    is_revoked = isinstance(result, dict) and result.get("status") == "REVOKED"
+    return is_revoked and not (result.get("args") or result.get("kwargs"))
+
+
+def _chord_parts() -> QuerySet[Any]:
+    return CeleryChordPart.objects.using(first_shard()).filter(is_addition=False)
+
+
+def _scan(rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
+    """Yield a column and the decoded result of each row."""
+    rest = rows
+    while page := list(rest.order_by("pk")[:PAGE]):
+        yield from ((getattr(row, column), read_result(bytes(row.result))) for row in page)
+        rest = rows.filter(pk__gt=page[-1].pk)
