@@ -80,6 +80,9 @@ def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     assert (failed.status, failed.error_class) == ("dead", "builtins.KeyError")
     assert "in fail" in JobAttempt.objects.get(job_id=failed.id).traceback
     assert ended(tasks.ignored.delay()).status == "completed"
+    (member := tasks.ignored.s()).freeze()
+    chord([member, tasks.add.s(1, 1)], tasks.total.s(), app=app).delay()
+    assert ended(member).error_class.endswith("IgnoredInChord")
     assert ended(tasks.rejected.delay(requeue=False)).status == "dead"
     listed = JobWorker.objects.filter(worker_id__endswith=":celery", queues__contains="feeds")
     assert wait_until(listed.first, "it is listed").concurrency == (1 if pool == "solo" else 2)
@@ -135,7 +138,9 @@ def test_running_tasks_are_stopped_and_reported_once(app, processes, start, even
 @thorough
 def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path):
     configure(processes, worker_lost_wait=0.1)
-    start("--concurrency=3")
+    hopeless = tasks.crash_late.delay(always=True)
+    processes.connection.execute("UPDATE jobs_active SET attempt = 8, claims = 8")
+    start("--concurrency=3", BACKOFF_CAP=0.1)
     only_late = tasks.gated_late.delay(str(tmp_path / "gate"))
     os.kill(wait_until(lambda: events("gated"), "the task starts")[0][0], signal.SIGKILL)
     crashed = tasks.crash.apply_async(link_error=tasks.on_error.s())
@@ -147,6 +152,8 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path)
     processes.wait_until_empty()
     assert [ended(one).status for one in (crashed, slow, late)] == ["dead", "dead", "completed"]
     assert (len(events("crash")), len(events("errback"))) == (1, 1)
+    assert isinstance(error_of(hopeless), WorkerLostError)
+    assert ended(hopeless).claims == 10
     # As on a broker, acks_late alone doesn't cover the death of a child.
     assert isinstance(error_of(only_late), WorkerLostError)
     assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
