@@ -45,8 +45,8 @@ EXPLANATIONS: Final = {
     "redelivery": "If the whole worker is killed, the task runs again when its lease expires, up "
     f"to {MAX_ATTEMPTS} times in all. If only its child process is killed, celery worker fails it "
     "with WorkerLostError, as on a broker, unless it has reject_on_worker_lost.",
-    "throws": "An expected exception makes the job dead, which pgjobs_health and alerts report. "
-    "To avoid that, catch it in the task.",
+    "throws": "An expected exception makes the job dead, but health checks, alerts and Sentry "
+    "ignore it. Nothing needs to change.",
     "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
     "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
     "search them. Use the JSON serializer without compression.",
