@@ -101,10 +101,12 @@ class TestRevoking:
     @pytest.mark.slow
     @pytest.mark.usefixtures("shards")
     def test_a_transaction_on_another_shard_tells_no_worker(self, app):
+        factories.JobWorkerFactory(worker_id="on-a-shard:1:celery")
+        app.control.revoke("earlier")
         with atomic(using="eu"):
             app.control.revoke("a")
 
-        assert not CeleryBusMessage.objects.exists()
+        assert "earlier" in CeleryBusMessage.objects.get().payload
 
 
 class TestPolling:
