@@ -24,7 +24,6 @@ _pretix = import_module("pretix.settings")
 globals().update({name: value for name, value in vars(_pretix).items() if name.isupper()})
 
 INSTALLED_APPS = [*_pretix.INSTALLED_APPS, "django_pgjobs"]
-CELERY_BROKER_TRANSPORT = "django_pgjobs.celery:Transport"
 
 EMAIL_BACKEND = EMAIL_CUSTOM_SMTP_BACKEND = "django.core.mail.backends.filebased.EmailBackend"
 EMAIL_FILE_PATH = f"{_pretix.DATA_DIR}/mail"
