@@ -22,6 +22,7 @@ from ..gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
+from ..producer.former_names import all_aliases
 from ..producer.options import EnqueueOptions
 from ..store.administer import RenamedJob, find_taken_keys
 from ..store.execute import JobId
@@ -67,7 +68,7 @@ def plan_renames(
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
-    held = find_taken_keys(get_connection(), rows, name=target.name)
+    held = find_taken_keys(get_connection(), rows, name=target.name, aliases=all_aliases())
     for row in rows:
         if row.id in held:
             refused[row.id] = SUPERSEDED if held[row.id] else DUPLICATE

@@ -13,6 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..store.enqueue import NewJob
 from ..store.keys import lock_debounced, share_keys
 from .enqueued import EnqueuedJob, handle_of
+from .former_names import with_aliases
 from .inserting import insert_jobs, sharing
 from .replacement import change_jobs
 
@@ -26,8 +27,10 @@ def enqueue_debounced(
     """
     if not jobs:
         return []
-    ids = {position - 1: job_id for position, job_id in lock_debounced(connection, jobs).items()}
-    if changes := {job_id: jobs[index] for index, job_id in ids.items()}:
+    named = with_aliases(enumerate(jobs))
+    locked = lock_debounced(connection, [job for _, job in named])
+    ids = {named[position - 1][0]: job_id for position, job_id in locked.items()}
+    if changes := {job_id: named[position - 1][1] for position, job_id in locked.items()}:
         change_jobs(connection, changes)
         share_keys(connection, changes)
     found = {index: handle_of(job_id, jobs[index], "replaced") for index, job_id in ids.items()}

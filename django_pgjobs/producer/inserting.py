@@ -14,8 +14,9 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..store.children import record_needs
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
 from ..store.failures import noting_failure
-from ..store.keys import find_sharers, share_keys
+from ..store.keys import find_expired, find_sharers, release_keys, share_keys, wait_for_duplicates
 from .enqueued import EnqueuedJob, handle_of
+from .former_names import find_renamed, former_gates
 from .key_order import ContendedKeyError
 from .links import link_jobs
 from .waking import wake_for
@@ -48,7 +49,7 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list
     if linked:
         link_jobs(connection, linked)
     if shared := {job_id: job for job_id, job in linked if job.shared_key}:
-        share_keys(connection, shared)
+        share_keys(connection, shared, list(map(former_gates, shared.values())))
     wake_for(connection, [job for job in jobs if not job.dependencies])
     return enqueued
 
@@ -69,6 +70,7 @@ def _find_or_insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> 
         return _insert(connection, jobs)
     sharers = find_sharers(connection, [jobs[index] for index in keyed])
     holders = {keyed[position - 1]: job_id for position, job_id in sharers.items()}
+    holders.update(find_renamed(connection, {index: jobs[index] for index in keyed}))
     found = {index: handle_of(one, jobs[index], "found") for index, one in holders.items() if one}
     if new := {index: job for index, job in enumerate(jobs) if index not in found}:
         found.update(zip(new, _insert(connection, list(new.values())), strict=True))
@@ -100,10 +102,29 @@ def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[Enq
         created = {one.position - 1: one.id for one in written}
     taken = [index for index in range(len(jobs)) if index not in created]
     holders = find_unfinished(connection, [jobs[index] for index in taken]) if taken else []
-    if len(holders) < len(taken):
-        raise ContendedKeyError
     found = created | {taken[one.position - 1]: one.id for one in holders}
-    return [
-        EnqueuedJob(found[index], job.job_name, created=index in created)
-        for index, job in enumerate(jobs)
-    ]
+    handles = {
+        index: EnqueuedJob(job_id, jobs[index].job_name, created=index in created)
+        for index, job_id in found.items()
+    }
+    if left := {index: jobs[index] for index in taken if index not in found}:
+        _release_expired(connection, list(left.values()), may_wait=len(jobs) == 1)
+        handles.update(zip(left, _insert(connection, list(left.values())), strict=True))
+    return [handles[index] for index in range(len(jobs))]
+
+
+def _release_expired(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], *, may_wait: bool
+) -> None:
+    """Take keys from expired jobs. Other inserts of them then wait for ours, never the reverse.
+
+    Raises:
+        ContendedKeyError: the holder of a key has finished instead, or is locked.
+    """
+    expired = find_expired(connection, jobs)
+    if len(expired) < len(jobs):
+        raise ContendedKeyError
+    if may_wait:
+        wait_for_duplicates(connection, expired)
+    if set(release_keys(connection, expired)) != set(expired):
+        raise ContendedKeyError

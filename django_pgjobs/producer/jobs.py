@@ -29,6 +29,7 @@ from ..store.enqueue import NewJob
 from .batches import write_batch
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, new_job
+from .former_names import aliases_of
 from .lookup import find_unique
 from .mistakes import sync_only
 from .options import EnqueueOptions, EnqueueValues, option_for
@@ -89,7 +90,7 @@ class JobRequest(Generic[P]):
                 Nothing was written; the transaction is usable.
         """
         arguments = self._bind(args, kwargs)
-        return enqueue_one(new_job(self.definition, self.options, arguments))
+        return _enqueue(new_job(self.definition, self.options, arguments))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
@@ -194,7 +195,7 @@ def enqueue_copy(
     """Like ``enqueue``, for a copy of a job's ``stored`` arguments, which may have been edited."""
     definition, checked = registry.get(name), EnqueueOptions().changed(**options)
     bound = definition.bind_again(_by_name(name, arguments), stored)
-    return enqueue_one(new_job(definition, checked, bound))
+    return _enqueue(new_job(definition, checked, bound))
 
 
 @sync_only()
@@ -274,3 +275,8 @@ def _row_of(prepared: PreparedJob) -> NewJob:
     if isinstance(prepared, PreparedJob):
         return prepared.row
     raise TypeError(f"Expected the result of my_job.prepare(…), not {short_repr(prepared)}.")
+
+
+def _enqueue(job: NewJob) -> EnqueuedJob:
+    # A single statement can't check a key under former names.
+    return enqueue_all([job])[0] if aliases_of(job) else enqueue_one(job)

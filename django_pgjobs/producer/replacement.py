@@ -3,8 +3,8 @@
 The existing jobs with that key are its duplicates. They are read, locked and read again. If they
 changed in between, the attempt starts over, so a job is never inserted beside a waiting duplicate.
 
-A job that is inserted supersedes its duplicates. A running one is never locked, because it could
-not finish until the caller commits. It keeps the key in the unique index until after the commit.
+The jobs that have the new arguments supersede the other duplicates. A running one is never locked,
+because it could not finish until the caller commits. It keeps the key in the unique index.
 
 The locks of one key have an order: first its entry in the unique index and the rows of its
 duplicates, and last the record of its latest job.
@@ -34,6 +34,7 @@ from ..store.execute import JobId
 from ..store.keys import (
     Duplicate,
     find_duplicates,
+    find_followers,
     find_started,
     index_key,
     keep_latest,
@@ -45,7 +46,21 @@ from ..store.keys import (
     wait_for_duplicates,
 )
 from .after_commit import unblock_after_commit
+from .duplicates import (
+    adds,
+    are_relevant,
+    holders,
+    if_started,
+    started,
+    takes_free_key,
+    to_change,
+    under_way,
+    unstarted,
+    waiting,
+    yields_to,
+)
 from .enqueued import EnqueuedJob, handle_of
+from .former_names import aliases_of, with_aliases
 from .inserting import insert_jobs, sharing
 from .key_order import ContendedKeyError, await_keys, giving_way, in_key_order
 from .waking import wake_queues
@@ -61,6 +76,9 @@ _PAUSE: Final = 0.01
 _TRIES: Final = 10
 
 Duplicates = Mapping[int, Sequence[Duplicate]]
+
+#: A request, and the jobs that have its arguments.
+Latest = tuple[NewJob, list[JobId]]
 
 
 def enqueue_or_replace(
@@ -112,19 +130,32 @@ class _DuplicateSearch:
 
     def find(self, jobs: Mapping[int, NewJob]) -> Duplicates:
         """Return the duplicates of the jobs that have some, by index."""
-        running = running_job()
-        found = find_duplicates(
-            self._connection,
-            list(jobs.values()),
-            starts_within=STARTS_WITHIN,
-            own_id=running.id if running else None,
-        )
+        found = self._unfinished(list(jobs.values()))
         indexes, duplicates = list(jobs), defaultdict(list)
         for other in sorted(
             found + self._finished(list(jobs.values()), found), key=attrgetter("id")
         ):
             duplicates[indexes[other.position - 1]].append(other)
-        return dict(duplicates)
+        return {index: self._mark_followers(some) for index, some in duplicates.items()}
+
+    def _unfinished(self, jobs: Sequence[NewJob]) -> list[Duplicate]:
+        running, named, found = running_job(), with_aliases(enumerate(jobs)), []
+        for other in find_duplicates(
+            self._connection,
+            [job for _, job in named],
+            starts_within=STARTS_WITHIN,
+            own_id=running.id if running else None,
+        ):
+            index, job = named[other.position - 1]
+            # An entry in the unique index under a former name isn't in the new job's way.
+            holds_key = other.holds_key and job is jobs[index]
+            found.append(replace(other, position=index + 1, holds_key=holds_key))
+        return found
+
+    def _mark_followers(self, some: list[Duplicate]) -> list[Duplicate]:
+        ids, others = [one.id for one in waiting(some)], [one.id for one in under_way(some)]
+        followers = find_followers(self._connection, ids, others) if ids and others else []
+        return [replace(one, state="following") if one.id in followers else one for one in some]
 
     def _finished(self, jobs: Sequence[NewJob], found: Sequence[Duplicate]) -> list[Duplicate]:
         seen = [self._seen[key_gate(job)] for job in jobs]
@@ -132,8 +163,8 @@ class _DuplicateSearch:
             seen[other.position - 1].add(other.id)
         positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
         gone = positions.keys() - {other.id for other in found}
-        started = find_started(self._connection, gone) if gone else []
-        return [Duplicate(positions[job_id], job_id, "finished") for job_id in started]
+        ended = find_started(self._connection, gone) if gone else []
+        return [Duplicate(positions[job_id], job_id, "finished") for job_id in ended]
 
 
 def _attempt(
@@ -144,16 +175,16 @@ def _attempt(
 ) -> list[EnqueuedJob]:
     # With several jobs, only inserts wait for other transactions, and they do so in key order.
     duplicates = _find_settled(search, jobs)
-    free = {i: job for i, job in enumerate(jobs) if _takes_free_key(job, duplicates.get(i, ()))}
-    taken = {index: some for index, some in duplicates.items() if _are_relevant(some)}
+    free = {i: job for i, job in enumerate(jobs) if takes_free_key(job, duplicates.get(i, ()))}
+    taken = {index: some for index, some in duplicates.items() if are_relevant(some)}
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
-    unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
+    unlocked = [index for index in taken if not holders(to_change(jobs[index], taken[index]))]
     # No open replace has added a job beside a holder that is still waiting. For a free key that is
     # rare enough to find out when its record is written.
     unsure = [
         job
         for index, job in replacing.items()
-        if not _holders(_waiting(taken.get(index, ())))
+        if not holders(waiting(taken.get(index, ())))
         and (index not in free or key_gate(job) in contended)
     ]
     await_keys(connection, _lock_keys, unsure)
@@ -161,28 +192,29 @@ def _attempt(
     found = _insert(connection, free, duplicates)
     if replacing:
         _lock(connection, jobs, taken)
-        _record_new(connection, {found[i].id: free[i] for i in free if i in replacing}, contended)
+        new = [_latest(free[i], found[i], taken.get(i, ())) for i in free if i in replacing]
+        _record_new(connection, new, contended)
         own = {one.id for one in found.values() if one.created}
         if _states(search.find(replacing), own) != _states(duplicates, own):
             raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
-        if latest := [i for i in taken if i not in free and _is_latest(found[i], taken[i])]:
+        if latest := [i for i in taken if i not in free and found[i].outcome != "found"]:
             with giving_way(connection) if len(jobs) > 1 else nullcontext():
-                keep_latest(connection, [jobs[i] for i in latest], [found[i].id for i in latest])
+                _record(connection, [_latest(jobs[i], found[i], taken[i]) for i in latest])
     return [found[index] for index in range(len(jobs))]
 
 
 def _record_new(
-    connection: BaseDatabaseWrapper, jobs: Mapping[JobId, NewJob], contended: set[str]
+    connection: BaseDatabaseWrapper, jobs: Sequence[Latest], contended: set[str]
 ) -> None:
     """Record jobs that took free keys as the latest, or have the next attempt wait for that."""
     if not jobs:
         return
     try:
         with giving_way(connection):
-            keep_latest(connection, list(jobs.values()), list(jobs))
+            _record(connection, jobs)
     except ContendedKeyError:
-        contended.update(map(key_gate, jobs.values()))
+        contended.update(key_gate(job) for job, _ in jobs)
         raise
 
 
@@ -208,24 +240,19 @@ def _find_settled(search: _DuplicateSearch, jobs: Sequence[NewJob]) -> Duplicate
     return {}
 
 
-def _takes_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether a job is inserted with a key that no duplicate has in the unique index."""
-    return not _holders(duplicates) and _adds(job, duplicates)
+def _latest(job: NewJob, enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> Latest:
+    return job, [enqueued.id, *(one.id for one in unstarted(duplicates) if one.id != enqueued.id)]
 
 
-def _are_relevant(duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether a job has to replace, supersede or yield to one of its duplicates."""
-    return bool(_holders(duplicates) or _started(duplicates) or _waiting(duplicates))
-
-
-def _is_latest(enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether a job supersedes all others. Those with different parents all have to run."""
-    return enqueued.created or (enqueued.outcome == "replaced" and len(duplicates) == 1)
+def _record(connection: BaseDatabaseWrapper, jobs: Sequence[Latest]) -> None:
+    named = [(one, ids[0]) for job, ids in jobs for one in (job, *aliases_of(job))]
+    peers = {ids[0]: ids[1:] for _, ids in jobs}
+    keep_latest(connection, [job for job, _ in named], [job_id for _, job_id in named], peers)
 
 
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
     """Keep other calls of replace out, by writing the record that each of them writes."""
-    keep_latest(connection, jobs, [JobId(0)] * len(jobs))
+    _record(connection, [(job, [JobId(0)]) for job in jobs])
 
 
 def _insert(
@@ -235,25 +262,21 @@ def _insert(
     found = dict(zip(jobs, written, strict=True))
     if any(jobs[index].key_policy and not one.created for index, one in found.items()):
         raise ContendedKeyError
-    added = [index for index in jobs if _started(duplicates.get(index, ()))]
+    added = [index for index in jobs if started(duplicates.get(index, ()))]
     return found | {index: handle_of(found[index].id, jobs[index], "added") for index in added}
 
 
 def _lock(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: Duplicates) -> None:
     """Lock the duplicates that are going to change."""
     ids = [
-        other.id for index, some in duplicates.items() for other in _to_change(jobs[index], some)
+        other.id for index, some in duplicates.items() for other in to_change(jobs[index], some)
     ]
     lock = wait_for_duplicates if len(jobs) == 1 else lock_duplicates
     if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
     # Without a lock on the holder, adding a job may have to wait, which only a single key may do.
     for index, some in duplicates.items():
-        if (
-            _holders(some)
-            and _adds(jobs[index], some)
-            and not _holders(_to_change(jobs[index], some))
-        ):
+        if holders(some) and adds(jobs[index], some) and not holders(to_change(jobs[index], some)):
             if len(jobs) > 1:
                 raise ContendedKeyError
             _lock_keys(connection, jobs)
@@ -262,27 +285,28 @@ def _lock(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: D
 def _resolve(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: Duplicates
 ) -> dict[int, EnqueuedJob]:
-    """Replace the waiting duplicates, or apply ``if_started`` to those that have started."""
+    """Replace the unstarted duplicates, and apply ``if_started`` to those that have started."""
     found: dict[int, EnqueuedJob] = {}
     changes: dict[JobId, NewJob] = {}
     added: dict[int, NewJob] = {}
+    outdated: list[Duplicate] = []
     for index, some in duplicates.items():
         job = jobs[index]
-        if waiting := _waiting(some):
-            changes |= {other.id: job for other in waiting}
-            found[index] = handle_of(waiting[0].id, job, "replaced")
-        elif _adds(job, some):
-            is_held = any(other.state == "running" for other in _holders(some))
-            added[index] = sharing(job) if is_held else job
+        if blockers := yields_to(job, some):
+            found[index] = _leave_started(job, blockers[0].id)
+            continue
+        changes |= {other.id: job for other in unstarted(some)}
+        outdated += [other for other in to_change(job, some) if other.id not in changes]
+        if replaced := waiting(some):
+            found[index] = handle_of(replaced[0].id, job, "replaced")
         else:
-            found[index] = _leave_started(job, _started(some)[0].id)
+            is_held = any(other.state in {"running", "following"} for other in holders(some))
+            added[index] = sharing(job) if is_held else job
     if changes:
         change_jobs(connection, changes)
-    _supersede(
-        connection, [one for index in added for one in _to_change(jobs[index], duplicates[index])]
-    )
+    _supersede(connection, outdated)
     # The jobs whose keys were free have been inserted already.
-    left = {index: job for index, job in added.items() if _holders(duplicates[index])}
+    left = {index: job for index, job in added.items() if holders(duplicates[index])}
     found |= _insert(connection, left, duplicates)
     for job in added.values():
         if job.shared_key:
@@ -316,7 +340,7 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
                 if len(lock_duplicates(connection, ids)) == len(ids):
                     locked = [other for other in find() if other.id in ids]
                     for latest in (one for one in locked if one.is_latest and not one.holds_key):
-                        _supersede(connection, _holders(locked))
+                        _supersede(connection, holders(locked))
                         # The row is locked, but the index comes first in the order of locks.
                         with giving_way(connection):
                             index_key(connection, latest.id)
@@ -327,41 +351,13 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
     transaction.on_commit(take_key, using=connection.alias, robust=True)
 
 
-def _adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether the job is inserted in spite of its duplicates."""
-    return not _waiting(duplicates) and (not _started(duplicates) or _if_started(job) == "enqueue")
-
-
-def _to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    """Return the duplicates that get new arguments, or else those that are superseded at once."""
-    if _adds(job, duplicates):
-        return [other for other in duplicates if other.state in {"started", "expired"}]
-    return _waiting(duplicates)
-
-
 def _leave_started(job: NewJob, job_id: JobId) -> EnqueuedJob:
-    if _if_started(job) == "raise":
+    if if_started(job) == "raise":
         raise JobAlreadyStarted(
             f"Job {job_id} ({job.job_name}) has already started, so it was not replaced.",
             job_id=job_id,
         )
     return handle_of(job_id, job, "found")
-
-
-def _holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    return [other for other in duplicates if other.holds_key]
-
-
-def _waiting(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    return [other for other in duplicates if other.state == "waiting"]
-
-
-def _started(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    return [other for other in duplicates if other.state in {"running", "started", "finished"}]
-
-
-def _if_started(job: NewJob) -> str | None:
-    return job.key_policy.if_started if job.key_policy else None
 
 
 def _states(duplicates: Duplicates, own: set[JobId]) -> set[tuple[JobId, str, bool]]:

@@ -12,7 +12,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.keys import KeyHolder, find_successes, keep_keys, take_keys
-from .enqueued import EnqueuedJob
+from .enqueued import EnqueuedJob, handle_of
+from .former_names import find_renamed
 from .inserting import insert_jobs
 from .key_order import ContendedKeyError, in_key_order
 
@@ -30,7 +31,12 @@ def enqueue_throttled(
 
     Needs an open transaction. The keys of ``jobs`` must be distinct.
     """
-    return in_key_order(connection, jobs, partial(_attempt, released=[RESERVED]))
+    holders = find_renamed(connection, dict(enumerate(jobs)))
+    found = {index: handle_of(job_id, jobs[index], "found") for index, job_id in holders.items()}
+    left = {index: job for index, job in enumerate(jobs) if index not in found}
+    written = in_key_order(connection, list(left.values()), partial(_attempt, released=[RESERVED]))
+    found.update(zip(left, written, strict=True))
+    return [found[index] for index in range(len(jobs))]
 
 
 def _attempt(

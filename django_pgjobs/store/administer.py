@@ -199,14 +199,18 @@ def keep_cancelled(
     return fetch_rows(connection, "administer/keep_cancelled", params, CancelledJob)
 
 
-def redrive_jobs(connection: Executor, ids: Sequence[JobId]) -> list[RedrivenJob]:
+def redrive_jobs(
+    connection: Executor, ids: Sequence[JobId], aliases: str = "{}"
+) -> list[RedrivenJob]:
     """Make dead and cancelled jobs pending again. See sql/administer/redrive_jobs.sql."""
-    return fetch_rows(connection, "administer/redrive_jobs", {"ids": list(ids)}, RedrivenJob)
+    params = {"ids": list(ids), "aliases": aliases}
+    return fetch_rows(connection, "administer/redrive_jobs", params, RedrivenJob)
 
 
-def check_redrives(connection: Executor, ids: Sequence[JobId]) -> list[RedriveCheck]:
+def check_redrives(connection: Executor, ids: Sequence[JobId], aliases: str) -> list[RedriveCheck]:
     """Read what would keep jobs from a redrive. See sql/administer/check_redrives.sql."""
-    return fetch_rows(connection, "administer/check_redrives", {"ids": list(ids)}, RedriveCheck)
+    params = {"ids": list(ids), "aliases": aliases}
+    return fetch_rows(connection, "administer/check_redrives", params, RedriveCheck)
 
 
 def find_expiring_jobs(
@@ -217,11 +221,11 @@ def find_expiring_jobs(
 
 
 def find_taken_keys(
-    connection: Executor, jobs: Sequence[RenamedJob], *, name: str
+    connection: Executor, jobs: Sequence[RenamedJob], *, name: str, aliases: str
 ) -> dict[JobId, bool]:
     """Return whether each refused job is superseded. See sql/administer/find_taken_keys.sql."""
     ids, keys = [job.id for job in jobs], [job.idempotency_key for job in jobs]
-    params = {"ids": ids, "keys": keys, "job_name": name}
+    params = {"ids": ids, "keys": keys, "job_name": name, "aliases": aliases}
     return dict(run(connection, "administer/find_taken_keys", params))
 
 

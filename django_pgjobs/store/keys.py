@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
@@ -32,9 +33,11 @@ class Duplicate:
 
     Attributes:
         state: waiting, claimed (it may or may not start), running, started (between attempts),
-            expired (it will never start), or finished (during the call, after starting).
+            expired (it will never start), finished (during the call, after starting), or
+            following (it waits for a duplicate that has started, so it can't take its place).
         holds_key: it has the key in the unique index.
         is_latest: it is the job of the last replace.
+        is_superseded: an earlier replace has made its latest attempt its last.
     """
 
     position: int
@@ -42,6 +45,7 @@ class Duplicate:
     state: str
     holds_key: bool = False
     is_latest: bool = False
+    is_superseded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,12 +83,17 @@ class Outdated:
     group_key: str | None
 
 
-def share_keys(connection: Executor, jobs: Mapping[JobId, NewJob]) -> None:
+def share_keys(
+    connection: Executor,
+    jobs: Mapping[JobId, NewJob],
+    former_gates: Sequence[Mapping[str, str]] = (),
+) -> None:
     """Record keys that are not in the unique index. See sql/keys/share_keys.sql."""
     params = {
         "ids": bigints(jobs),
         "key_gates": [key_gate(job) for job in jobs.values()],
         "keys": [None if job.is_debounced else job.shared_key for job in jobs.values()],
+        "formers": [json.dumps(gates) if gates else None for gates in former_gates],
     }
     execute(connection, "keys/share_keys", params)
 
@@ -104,6 +113,30 @@ def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobI
     """Return the holders of shared keys by position. See sql/keys/find_sharers.sql."""
     params = {**_keys_and_gates(jobs), "have_parents": [bool(job.shared_key) for job in jobs]}
     return dict(run(connection, "keys/find_sharers", params))
+
+
+def find_holders(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
+    """Return the holders of keys by position. See sql/keys/find_holders.sql."""
+    params = _indexed_keys(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
+    return dict(run(connection, "keys/find_holders", params))
+
+
+def find_expired(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
+    """Return the expired jobs that have these keys. See sql/keys/find_expired.sql."""
+    return fetch_values(connection, "keys/find_expired", _indexed_keys(jobs))
+
+
+def release_keys(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Free the keys of expired jobs; return those changed. See sql/keys/release_keys.sql."""
+    return fetch_values(connection, "keys/release_keys", {"ids": bigints(ids)})
+
+
+def find_followers(
+    connection: Executor, ids: Iterable[JobId], parent_ids: Iterable[JobId]
+) -> list[JobId]:
+    """Return the jobs that wait for any of the others. See sql/keys/find_followers.sql."""
+    params = {"ids": bigints(ids), "parent_ids": bigints(parent_ids)}
+    return fetch_values(connection, "keys/find_followers", params)
 
 
 def find_duplicates(
@@ -206,11 +239,27 @@ def keep_keys(
     execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
 
-def keep_latest(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId]) -> None:
-    """Record that these jobs supersede all earlier ones with their keys."""
+def keep_latest(
+    connection: Executor,
+    jobs: Sequence[NewJob],
+    ids: Sequence[JobId],
+    peers: Mapping[JobId, Sequence[JobId]] | None = None,
+) -> None:
+    """Record that these jobs supersede all others with their keys, except for their ``peers``.
+
+    With peers, the record goes under "GATE all", and "GATE ID" exempts each peer. Older releases
+    read only "GATE", and would cancel the peers.
+    """
     policy = KeyPolicy(period=redrivable_for())
-    if kept := [replace(job, key_policy=policy) for job in jobs]:
-        keep_keys(connection, kept, ids, gates=[key_gate(job) for job in jobs])
+    records: dict[str, tuple[NewJob, JobId]] = {}
+    for job, job_id in zip(jobs, ids, strict=True):
+        kept, gate = replace(job, key_policy=policy), key_gate(job)
+        others = peers[job_id] if peers else ()
+        records[f"{gate} all" if others else gate] = kept, job_id
+        records |= {f"{gate} {other}": (kept, other) for other in others}
+    if records:
+        rows, holders = zip(*records.values(), strict=True)
+        keep_keys(connection, rows, holders, gates=list(records))
 
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
@@ -253,6 +302,10 @@ def _periods(jobs: Sequence[NewJob]) -> list[timedelta]:
 
 def _keys_and_gates(jobs: Sequence[NewJob]) -> dict[str, Any]:
     return {**_keys(jobs), "key_gates": [key_gate(job) for job in jobs]}
+
+
+def _indexed_keys(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    return {**_keys(jobs), "idempotency_keys": [job.idempotency_key for job in jobs]}
 
 
 def _keys(jobs: Sequence[NewJob]) -> dict[str, Any]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .gates.admission import assign_positions
+from .keys import release_keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,18 +122,33 @@ def lock_due_schedules(
     return fetch_rows(connection, "schedules/lock_due_schedules", params, DueSchedule)
 
 
-def list_unfinished_jobs(connection: Executor, ids: Sequence[JobId]) -> list[JobId]:
+def list_unfinished_jobs(
+    connection: Executor, ids: Sequence[JobId], *, now: datetime | None = None
+) -> list[JobId]:
     """Return the jobs that have not finished. See sql/schedules/list_unfinished_jobs.sql."""
-    return fetch_values(connection, "schedules/list_unfinished_jobs", {"ids": list(ids)})
+    return fetch_values(
+        connection, "schedules/list_unfinished_jobs", {"ids": list(ids), "now": now}
+    )
 
 
-def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[HeldSlot]:
+def find_held_slots(
+    connection: Executor, firings: Sequence[Firing], aliases: str
+) -> list[HeldSlot]:
     """Return the times whose unique key is taken. See sql/schedules/find_held_slots.sql."""
-    params = {
+    params = _keys(firings) | {"aliases": aliases}
+    return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
+
+
+def find_expired_slots(connection: Executor, firings: Sequence[Firing]) -> list[JobId]:
+    """Return the expired jobs with these keys. See sql/schedules/find_expired_slots.sql."""
+    return fetch_values(connection, "schedules/find_expired_slots", _keys(firings))
+
+
+def _keys(firings: Sequence[Firing]) -> dict[str, Any]:
+    return {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "idempotency_keys": [firing.idempotency_key for firing in firings],
     }
-    return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
 
 def fire_slots(
@@ -151,6 +167,8 @@ def fire_slots(
         "metas": [firing.meta for firing in firings],
         "now": now,
     }
+    if any(params["idempotency_keys"]) and (expired := find_expired_slots(connection, firings)):
+        release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
     if any(params["group_keys"]):
         assign_positions(connection, sorted(slot.job_id for slot in fired))

@@ -19,7 +19,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="python -m tests.model", description=__doc__)
     add = parser.add_argument
     add("--seed", type=int, nargs="+", default=[1], help="one run for each seed")
-    add("--games", type=int, default=80, help="how many games a run has")
+    add("--games", type=int, default=100, help="how many games a run has")
     add("--only", type=int, nargs="+", metavar="GAME", help="play only these games")
     add("--examples", type=int, default=1, help="how many to print of each kind of disagreement")
     add("--events", action="store_true", help="print how often each kind of result occurred")

@@ -38,7 +38,7 @@ def play(seed, game, events):
     from tests.model.machine import QueueMachine
 
     calls = []
-    factory = hypothesis.seed(f"{seed}/{game}")(lambda: QueueMachine(calls, events))
+    factory = hypothesis.seed(f"{seed}/{game}")(lambda: QueueMachine(calls, events, game))
     try:
         run_state_machine_as_test(factory, settings=_SETTINGS)
     except Exception as error:

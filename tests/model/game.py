@@ -18,7 +18,7 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.model import previews
 from tests.model.actions import OperatedQueue
 from tests.model.cases import agree
-from tests.model.jobs import JOBS, WEEK, script
+from tests.model.jobs import JOBS, WEEK, deploy, script
 from tests.model.product import Product
 from tests.model.state import KINDS, Refused, Request
 
@@ -36,9 +36,12 @@ class Game:
         self.endings = {}
         #: How often each kind of result has occurred.
         self.events = Counter()
+        self.renames = 0
 
     def close(self):
         self.product.close()
+        if self.renames:
+            deploy(0)
 
     def play(self, call, arguments):
         getattr(self, call)(**arguments)
@@ -55,6 +58,20 @@ class Game:
 
     def enqueue_many(self, requests):
         self._enqueue(requests, lambda: enqueue_many([self._prepare(one) for one in requests]))
+
+    def enqueue_later(self, weeks, requests):
+        """Enqueue before maintenance has noticed that time has passed."""
+        self.advance(weeks)
+        if len(requests) == 1:
+            self.enqueue(**requests[0])
+        else:
+            self.enqueue_many(requests)
+
+    def rename(self):
+        """Rename every kind of job with ``former_names``, which changes nothing in the model."""
+        self.renames += 1
+        deploy(self.renames)
+        self.product.restart()
 
     def enqueue_batch(self, name, requests, **callbacks):
         _, batch = self._both(

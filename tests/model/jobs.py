@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 
 from django_pgjobs import Cancel, JobContext, Snooze, job
+from django_pgjobs.definitions.registry import registry
 from tests.model.state import BACKOFF, KINDS, MAX_ATTEMPTS
 
 WEEK = timedelta(weeks=1)
@@ -28,7 +29,7 @@ def hook():
     """Never runs: its queue is paused, and games count its rows."""
 
 
-def declare(name, kind):
+def declare(name, kind, **names):
     def handle(context: JobContext, *, account, amount):
         try:
             parents = {parent.id: str(parent.status) for parent in context.parents}
@@ -60,7 +61,18 @@ def declare(name, kind):
         discard_on=PermissionError,
         on_failure=hook,
         **options,
+        **names,
     )(handle)
 
 
 JOBS = {name: declare(name, kind) for name, kind in KINDS.items()}
+
+
+def deploy(version):
+    """Give each kind its name in this version: one more prime than in the version before."""
+    registry._definitions = {
+        name: one for name, one in registry._definitions.items() if name.rstrip("'") not in KINDS
+    }
+    for kind, options in KINDS.items():
+        *former, name = (kind + "'" * primes for primes in range(version + 1))
+        JOBS[kind] = declare(name, options, former_names=former)

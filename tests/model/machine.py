@@ -45,6 +45,14 @@ THEMES = [
     (["ordered", "debounced_ordered"], {"retries", "delays", "pauses"}),
 ]
 
+#: These go by the game's number, so that the other games of a seed stay the same.
+KEY_THEMES = [
+    (["unique", "unique", "plain"], {"replace", "retries", "parents", "several holders"}),
+    (["unique", "throttled"], {"replace", "expiry", "late maintenance"}),
+    (["unique"], {"replace", "retries", "renames"}),
+    (["debounced", "throttled"], {"retries", "renames"}),
+]
+
 #: The ways to apply each action to a filter: see ``previews``.
 WAYS = {
     "redrive": ["command", "bulk_action", "function"],
@@ -63,10 +71,10 @@ _PERCENT = st.sampled_from(range(100))
 class QueueMachine(RuleBasedStateMachine):
     """Plays one game, and records it in ``calls`` and ``events``."""
 
-    def __init__(self, calls, events):
+    def __init__(self, calls, events, number):
         super().__init__()
         self.calls, self.events = calls, events
-        self.game = None
+        self.game, self.number = None, number
         self.names = count(1)
 
     @initialize(data=st.data())
@@ -80,6 +88,12 @@ class QueueMachine(RuleBasedStateMachine):
         if self.chance(60):
             self.kinds, features = self.pick(THEMES)
             self.features |= features
+        if (self.number - 1) % 100 >= 80:
+            self.kinds, features = KEY_THEMES[self.number % len(KEY_THEMES)]
+            self.features |= features
+        if "renames" in self.features:
+            # These go by the stored name, as filters do.
+            self.features -= {"moves", "pauses"}
         self.calls.clear()
         self.game = Game()
 
@@ -107,6 +121,8 @@ class QueueMachine(RuleBasedStateMachine):
         room = 3 if len(waiting) < 4 else 1
         is_delayed = any(job.due_at > model.now for job in model.unfinished())
         finished = self.named("completed", "dead", "cancelled")
+        # No attempt outlasts the whole retention period of the job that superseded it.
+        is_outdated = any(model.successor(model.jobs[name]) for name in self.game.endings)
         return {
             "enqueue": 8 * room,
             "enqueue_many": has("bulk inserts") and 3 * room,
@@ -118,7 +134,7 @@ class QueueMachine(RuleBasedStateMachine):
             "finish": self.game.endings and 8,
             "force_stop": self.game.endings and 1,
             "advance": 8 if is_delayed else model.jobs and 2,
-            "apply_retention": has("deletion") and finished and 5,
+            "apply_retention": has("deletion") and finished and not is_outdated and 5,
             "redrive": self.named("dead", "cancelled") and 11,
             "cancel": model.jobs and 4,
             "reschedule": waiting and 3,
@@ -128,6 +144,8 @@ class QueueMachine(RuleBasedStateMachine):
             "erase": has("erasure") and any(job.tags for job in model.existing()) and 4,
             "pause": has("pauses") and not model.paused and 5,
             "resume": model.paused and 8,
+            "enqueue_later": has("late maintenance") and waiting and 25,
+            "rename": has("renames") and model.jobs and self.game.renames < 4 and 10,
         }
 
     def depends_on_timing(self):
@@ -146,6 +164,12 @@ class QueueMachine(RuleBasedStateMachine):
 
     def draw_enqueue_many(self):
         return {"requests": self.draw_bulk(self.draw_enqueue, [2, 3])}
+
+    def draw_enqueue_later(self):
+        return self.draw_advance() | {"requests": self.draw_bulk(self.draw_request, [1, 1, 3])}
+
+    def draw_rename(self):
+        return {}
 
     def draw_enqueue_batch(self):
         name = next(self.names)
@@ -182,6 +206,7 @@ class QueueMachine(RuleBasedStateMachine):
                 request[option] = self.pick(values)
         # Corrections need a job that has started, so unique jobs wait for others less often.
         waits = self.chance(25 if request["kind"].startswith("unique") else 60, "parents")
+        waits = waits or self.chance(45, "several holders")
         if "delay" in request and self.chance(30):
             request["at"] = self.model.now + request.pop("delay")
         parents = self.draw_parents() if self.game.ids and waits else {}
@@ -267,6 +292,8 @@ class QueueMachine(RuleBasedStateMachine):
         matching = {
             key: getattr(job, key) for key in ("kind", "queue", "tenant") if self.chance(25)
         }
+        if self.game.renames:
+            matching.pop("kind", None)
         if job.batch and way != "command" and self.chance(60):
             matching["batch"] = job.batch
         if action == "redrive" or (action == "purge" and not job.is_unfinished):

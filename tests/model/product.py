@@ -29,7 +29,8 @@ _ALL = 10_000
 
 _JOBS = " UNION ALL ".join(
     f"""
-    SELECT id, status::text, job_name AS kind, queue_name AS queue, tenant_id AS tenant, priority,
+    SELECT id, status::text, rtrim(job_name, '''') AS kind, queue_name AS queue,
+        tenant_id AS tenant, priority,
         (payload ->> 'amount')::int AS amount, attempt AS attempts, {gate} AS gate,
         greatest(0, round(extract(epoch FROM scheduled_at - now()) / 604800))::int AS due_in,
         round(extract(epoch FROM expires_at - now()) / 604800)::int AS expires_in
@@ -68,6 +69,11 @@ class Product:
     def close(self):
         for worker in [self.idle, *(worker for worker, _, _ in self.running.values())]:
             worker.close()
+
+    def restart(self):
+        self.idle.close()
+        self.idle = InlineWorker(get_settings(), registry)
+        self.idle.maintain()
 
     def start(self):
         """Claim a job and call its handler, without recording the outcome yet; return its id."""

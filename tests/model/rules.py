@@ -16,7 +16,7 @@ class Queue:
         self.jobs = {}
         self.batches = {}
         self.periods = {}
-        #: For each key, the job that has superseded all earlier ones.
+        #: For each key, the job that has superseded all earlier ones, alone and with its peers.
         self.latest = {}
         #: Names of queues and of kinds.
         self.paused = set()
@@ -32,7 +32,12 @@ class Queue:
     # Keys
 
     def duplicates(self, job):
-        return [other for other in self.unfinished() if job.key and other.key == job.key]
+        """A rename changes no key, and an expired job has none, even before it is cancelled."""
+        alive = [other for other in self.unfinished() if not self.has_expired(other)]
+        return [other for other in alive if job.key and other.key == job.key]
+
+    def has_expired(self, job):
+        return job.expires_at is not None and job.expires_at <= self.now and not job.has_run
 
     def holders(self, job):
         """Return the jobs that keep this one from being enqueued, redriven or moved."""
@@ -55,13 +60,14 @@ class Queue:
                 return [holder]
         return found
 
-    def supersede(self, job):
+    def supersede(self, job, *peers):
         """From now on, older arguments for this job's key never start another attempt."""
-        self.latest[job.key] = replace(job)
+        self.latest[job.key, bool(peers)] = replace(job)
 
     def successor(self, job):
         """Return the name of the job that has superseded this one, or None."""
-        latest = self.latest.get(job.key)
+        records = [one for (key, _), one in self.latest.items() if key == job.key]
+        latest = max(records, key=lambda one: one.amount, default=None)
         return latest.name if latest and latest.amount > job.amount else None
 
     def hand_over(self, job):
@@ -85,10 +91,16 @@ class Queue:
     def enqueue(self, request):
         """Return the outcome, and the jobs of which the caller may get any one."""
         outcome, jobs = self.find_or_write(self.draft(request))
-        if request.batch and jobs[0].is_unfinished and jobs[0].batch != request.batch:
+        job = self.chosen(request, jobs)
+        if request.batch and job.is_unfinished and job.batch != request.batch:
             # The batch would finish without it.
             raise Refused("EnqueueError")
         return outcome, jobs
+
+    def chosen(self, request, jobs):
+        """Of several holders, a plain enqueue gets the newest, preferably without parents."""
+        newest = max(jobs, key=lambda one: (not one.shares_key, one.name))
+        return jobs[0] if request.replace else newest
 
     def draft(self, request):
         declared = request.declared
@@ -126,22 +138,27 @@ class Queue:
 
     def replace(self, new):
         duplicates = self.duplicates(new)
-        if unstarted := [job for job in duplicates if not job.has_started]:
-            for job in unstarted:
-                self.give_arguments(job, new)
-            # Duplicates that were written side by side, with different parents, all have to run.
-            if sum(not self.successor(job) for job in duplicates) == 1:
-                self.supersede(*unstarted)
-            return "replaced", unstarted
-        if duplicates and new.if_started == "raise":
-            raise Refused("JobAlreadyStarted")
-        if duplicates and new.if_started == "skip":
-            return "found", duplicates
+        started = [job for job in duplicates if job.has_started]
+        unstarted = [job for job in duplicates if not job.has_started]
+        # A job can't take the place of one that it waits for.
+        heirs = [job for job in unstarted if not self.waits_for(job, started)]
+        current = [job for job in started if not (self.successor(job) or job.has_erased_successor)]
+        if current if heirs else started:
+            if new.if_started == "raise":
+                raise Refused("JobAlreadyStarted")
+            if new.if_started == "skip":
+                return "found", current if heirs else started
+        # Duplicates that were written side by side, with different parents, all have to run.
+        for job in unstarted:
+            self.give_arguments(job, new)
+        if heirs:
+            self.supersede(*dict.fromkeys(heirs + unstarted))
+            return "replaced", heirs
         new.has_shared_key = any(
             job.status == "running" and not (job.shares_key or self.successor(job))
             for job in duplicates
         )
-        self.supersede(self.write(new))
+        self.supersede(self.write(new), *unstarted)
         return "added" if duplicates else "created", [new]
 
     def debounce(self, new):
@@ -181,9 +198,7 @@ class Queue:
         batch = self.batches[name] = Batch(created_at=self.now)
         for member in members:
             _, found = self.find_or_write(replace(member, position=self.last_position()))
-            # Of several holders, a plain enqueue gets the newest, preferably without parents.
-            newest = max(found, key=lambda one: (not one.shares_key, one.name))
-            job = found[0] if member.replace else newest
+            job = self.chosen(member, found)
             if job.batch != name:
                 batch.outsiders.add(job.name)
         for option, request in callbacks.items():
@@ -229,6 +244,10 @@ class Queue:
         names = {*parents, *self.outsiders(parents)}
         return [job for job in self.jobs.values() if job.name in names or job.batch in names]
 
+    def waits_for(self, job, others):
+        parents = [parent for parent in self.expand(job.parents) if parent.is_unfinished]
+        return any(parent in others or self.waits_for(parent, others) for parent in parents)
+
     def parent_statuses(self, job):
         """Return ``context.parents``, which leaves out a batch's members that weren't needed."""
         named = {*job.parents, *self.outsiders(job.parents)}
@@ -261,7 +280,7 @@ class Queue:
         """Do what happens by itself, soon after any call."""
         self.judge_dependents()
         for job in self.unfinished():
-            if job.expires_at is not None and job.expires_at <= self.now and not job.has_run:
+            if self.has_expired(job):
                 self.end(job, "cancelled")
             elif self.successor(job) and job.status == "waiting" and not job.declared.debounce:
                 self.hand_over(job)

@@ -15,7 +15,7 @@ SEED = 1
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_package_agrees_with_the_model():
-    report = run_driver(seed=SEED, games=list(range(1, 17)))
+    report = run_driver(seed=SEED, games=[*range(1, 17), *range(81, 85)])
 
     for case in shortened(report["cases"][:1]):
         pytest.fail(describe(case), pytrace=False)

@@ -106,10 +106,10 @@ class TestStoredJobs:
 
         assert [(run.name, run.result) for run in run_jobs()] == [("old hook", 7)]
 
-    def test_unique_keys_are_per_name(self, rename):
+    def test_unique_keys_are_kept(self, rename):
         _, new = rename(unique_by="value")
 
-        assert new.enqueue(7).created
+        assert not new.enqueue(7).created
 
 
 def test_all_names_share_a_breaker_and_a_retry_budget(connection, deploy):

@@ -19,6 +19,7 @@ from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
 from ...models.internal import JobDependency
 from ...models.steps import current_waits
+from ...producer.former_names import all_aliases
 from ...states import EXPIRED, JobStatus
 from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId
@@ -194,7 +195,7 @@ def _check(
     """Return the jobs that can follow ``returned``, with their keys, and the others' reasons."""
     accepted, refused = {}, dict.fromkeys(ids, str(NOT_FAILED))
     taken, busy = set(returned.values()), find_busy_fallbacks(get_connection(), ids)
-    for job in check_redrives(get_connection(), ids):
+    for job in check_redrives(get_connection(), ids, all_aliases()):
         if job.is_erased:
             refused[job.id] = ERASED
         elif job.id in busy:

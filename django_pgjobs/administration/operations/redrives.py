@@ -15,6 +15,7 @@ from ...conf import get_connection
 from ...definitions.attempts.context import running_job
 from ...parsing import plain
 from ...producer.after_commit import unblock_after_commit
+from ...producer.former_names import all_aliases
 from ...producer.waking import wake_queues
 from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
 from ...store.execute import JobId
@@ -174,7 +175,8 @@ def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
     busy = lock_fallbacks(get_connection(), ids, caller=caller.id if caller else None)
     try:
         with keys_unlocked():
-            return redrive_jobs(get_connection(), [job_id for job_id in ids if job_id not in busy])
+            free = [job_id for job_id in ids if job_id not in busy]
+            return redrive_jobs(get_connection(), free, all_aliases())
     except KeyLocked:
         pass
     return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []

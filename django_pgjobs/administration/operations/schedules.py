@@ -17,6 +17,7 @@ from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ...models import CronSchedule
+from ...producer.former_names import all_aliases
 from ...producer.jobs import Job
 from ...producer.waking import wake_queues
 from ...schedule_policies import Overlap
@@ -123,7 +124,9 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             payload=encode(schedule.payload),
             declared=registry.schedules,
         )
-        held = find_held_slots(connection, [firing]) if firing.idempotency_key else []
+        held = (
+            find_held_slots(connection, [firing], all_aliases()) if firing.idempotency_key else []
+        )
         if held:
             raise OperationError(
                 f"{schedule.job_name} is unique, and job {held[0].job_id} is unfinished. Wait for "

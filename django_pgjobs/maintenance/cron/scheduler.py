@@ -15,6 +15,7 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import InvalidSchedule
+from ...producer.former_names import all_aliases
 from ...schedule_policies import Overlap
 from ...store.administer import limit_lock_wait
 from ...store.enqueue import wake_workers
@@ -77,7 +78,7 @@ class Scheduler:
         limit = min(batch_size, MAX_SCHEDULES)
         with connection.transaction():
             schedules = lock_due_schedules(connection, limit=limit, now=now)
-            decisions = _decide_all(schedules, _unfinished(connection, schedules))
+            decisions = _decide_all(schedules, _unfinished(connection, schedules, now))
             results = [self._try_to_fire(connection, decisions, now)] if decisions else []
             if None in results:
                 # Find the schedules whose keys are in use, without waiting for each again.
@@ -111,7 +112,7 @@ class Scheduler:
             if isinstance(decision, Decision)
             for firing in self._firings(schedule, decision)
         ]
-        firings, held, holders = _split_unique(connection, firings)
+        firings, held, holders = _split_unique(connection, firings, self.registry)
         fired = fire_slots(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)
@@ -173,14 +174,14 @@ class SlotPruner:
 
 
 def _unfinished(
-    connection: psycopg.Connection[Any], schedules: Sequence[DueSchedule]
+    connection: psycopg.Connection[Any], schedules: Sequence[DueSchedule], now: datetime | None
 ) -> set[JobId]:
     ids = [
         schedule.last_job_id
         for schedule in schedules
         if schedule.last_job_id is not None and schedule.overlap != Overlap.ALLOW
     ]
-    return set(list_unfinished_jobs(connection, ids)) if ids else set()
+    return set(list_unfinished_jobs(connection, ids, now=now)) if ids else set()
 
 
 def _decide_all(
@@ -241,12 +242,13 @@ def _advance(
 
 
 def _split_unique(
-    connection: psycopg.Connection[Any], firings: Sequence[Firing]
+    connection: psycopg.Connection[Any], firings: Sequence[Firing], registry: Registry
 ) -> tuple[list[Firing], list[Firing], dict[int, JobId]]:
     """Return the times to fire, those that would duplicate a job, and that job by schedule id."""
     if not any(firing.idempotency_key for firing in firings):
         return list(firings), [], {}
-    held = {slot.position: slot.job_id for slot in find_held_slots(connection, firings)}
+    slots = find_held_slots(connection, firings, all_aliases(registry))
+    held = {slot.position: slot.job_id for slot in slots}
     seen: set[tuple[int, str]] = set()
     parts: tuple[list[Firing], list[Firing]] = ([], [])
     for position, firing in enumerate(firings, 1):

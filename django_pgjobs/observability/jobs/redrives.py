@@ -12,6 +12,7 @@ from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
+from ...producer.former_names import all_aliases
 from ...states import JobStatus
 from ...store.administer import check_redrives
 from ...store.execute import JobId
@@ -89,14 +90,14 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 def explain_refusal(job: BaseJob) -> str:
     """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
     connection = get_connection()
-    check = next(iter(check_redrives(connection, [JobId(job.pk)])), None)
+    check = next(iter(check_redrives(connection, [JobId(job.pk)], all_aliases())), None)
     if check is None:
         return ""
     if check.is_erased:
         return _(forecasts.ERASED)
     if unmet := find_unmet(connection, [job.pk], manual=True):
         failed_id = unmet[check.id]
-        parents = check_redrives(connection, [failed_id] if failed_id else [])
+        parents = check_redrives(connection, [failed_id] if failed_id else [], all_aliases())
         if not parents or any(one.is_erased or one.holder_id for one in (check, *parents)):
             then = _("To run it anyway, enqueue it again.")
         elif find_unmet(connection, [job.pk]):

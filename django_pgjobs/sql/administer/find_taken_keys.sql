@@ -3,6 +3,7 @@
 -- ids       bigint[]
 -- keys      text[]    one for each id; null for none
 -- job_name  text
+-- aliases   jsonb     see names_of
 --
 -- Returns `id` of each, and `is_superseded`: the key has newer arguments. Otherwise another job holds it.
 -- Index   jobs_active_pkey, jobs_active_idempotency
@@ -17,4 +18,7 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) AS renamed
 WHERE wanted.key IS NOT NULL
-    AND coalesce(@successor_of(renamed), @key_holder(renamed.tenant_id, renamed.job_name, wanted.key)) IS NOT NULL
+    AND coalesce(@successor_of(renamed), (
+        SELECT max(nullif(@key_holder(renamed.tenant_id, known.name, wanted.key), renamed.id))
+        FROM @few(@names_of(renamed.job_name, %(aliases)s::jsonb)) AS known (name)
+    )) IS NOT NULL

@@ -1,6 +1,7 @@
 -- redrive_jobs: make dead and cancelled jobs pending again, with their attempt count reset.
 --
--- ids  bigint[]
+-- ids      bigint[]
+-- aliases  jsonb     see names_of
 --
 -- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if another
 -- holds its key or has superseded it. An erased job is ignored: neither it nor its hook would have arguments.
@@ -40,12 +41,12 @@ WITH found AS MATERIALIZED (
 free AS MATERIALIZED (
     SELECT CASE
             WHEN @contested_key(found) IS NULL THEN found.id
-            ELSE min(found.id) OVER (PARTITION BY found.tenant_id, found.job_name, @contested_key(found))
+            ELSE min(found.id) OVER (PARTITION BY found.tenant_id, @names_of(found.job_name, %(aliases)s::jsonb), @contested_key(found))
         END AS id
     FROM found
     LEFT JOIN LATERAL @key_period(found.tenant_id, found.job_name, found.idempotency_key) AS held ON true
     WHERE CASE
-        WHEN @redrive_conflict(found) IS NOT NULL THEN false
+        WHEN @redrive_conflict(found, %(aliases)s::jsonb) IS NOT NULL THEN false
         WHEN held.job_id IS NULL THEN true
         ELSE EXISTS (
             SELECT FROM job_keys
@@ -79,7 +80,7 @@ returned AS (
         @redriven_key(found),
         found.group_key,
         found.payload,
-        @overruling(found, found.meta - 'former_key' - 'outages' - 'prepaid'),
+        @overruling(found, found.meta - 'former_key' - 'expired_key' - 'outages' - 'prepaid'),
         found.batch_id,
         found.claims,
         found.generation + 1,
@@ -100,7 +101,7 @@ taken AS (
     SET job_id = returned.id
     FROM returned
     WHERE job_keys.tenant_id = returned.tenant_id
-        AND job_keys.job_name = returned.job_name
+        AND job_keys.job_name = ANY (@names_of(returned.job_name, %(aliases)s::jsonb))
         AND job_keys.idempotency_key = returned.idempotency_key
         AND job_keys.expires_at > statement_timestamp()
 ),

@@ -5,7 +5,7 @@
 -- Returns `id` and `workflow_id` of each.
 -- Index   jobs_active_pkey, job_keys_pkey
 SELECT wanted.id, child.workflow_id
-FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+FROM @few(%(ids)s::bigint[]) AS wanted (id)
 CROSS JOIN LATERAL (
     SELECT @cancelled_with(job) AS workflow_id
     FROM jobs_active AS job

@@ -2,8 +2,9 @@
 --
 -- ids  bigint[]  the workflows; null for the children of any workflow that have not been asked to stop
 --
+-- This scans the table. No index has the link, because every job would pay for it.
+--
 -- Returns `id` of each.
--- Index   none has the link, because every job would pay for it
 SELECT job.id
 FROM jobs_active AS job
 WHERE job.meta ? 'workflows'

@@ -22,7 +22,7 @@
 -- cancelling_workflows(meta, tenant): the `id` of each workflow with a request that applies to a job with this meta.
 (
     SELECT workflow.id
-    FROM unnest(ARRAY(SELECT jsonb_array_elements_text(@meta -> 'workflows'))) AS workflow (id)
+    FROM @few(ARRAY(SELECT jsonb_array_elements_text(@meta -> 'workflows'))) AS workflow (id)
     WHERE (
         SELECT true
         FROM @requests_of(workflow.id) AS request
@@ -54,7 +54,7 @@
 -- overruling(job, meta): the meta of a redriven job, to which and to whose new children earlier requests don't apply.
 coalesce((
     SELECT coalesce(@meta, '{}') || jsonb_build_object('overruled', jsonb_agg(DISTINCT request.token))
-    FROM unnest(ARRAY(SELECT jsonb_array_elements_text(@job.meta -> 'workflows')) || @job.id::text) AS workflow (id)
+    FROM @few(ARRAY(SELECT jsonb_array_elements_text(@job.meta -> 'workflows')) || @job.id::text) AS workflow (id)
     CROSS JOIN LATERAL (SELECT one.token FROM @requests_of(workflow.id) AS one OFFSET 0) AS request
     HAVING count(*) > 0
 ), @meta)

@@ -11,7 +11,7 @@
 (@job.started_at IS NOT NULL OR @has_progress(@job) OR @has_message(@job))
 
 -- key_of(job): the key that a job was enqueued with, whether or not it has it in the unique index.
-coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former_key')
+coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former_key', @job.meta ->> 'expired_key')
 
 -- key_gate(tenant, name, key): the gate of the jobs that share a key, as in store.enqueue.key_gate.
 (@KEY_GATE || @tenant || '/'
@@ -20,9 +20,20 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 -- superseded_gate(): gate_names.SUPERSEDED.
 (@KEY_GATE || 'superseded')
 
--- indexed_holder(tenant, name, key): the `id` and `meta` of the job that has a key in the unique index.
+-- names_of(name, aliases): an array of all names of a job, the current one first. See producer.former_names.all_aliases.
+coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'), ARRAY[@name])
+
+-- index_entry(tenant, name, key): the `id` and `meta` of the job that has a key in the unique index, and whether it `is_expired`.
+(
+    SELECT one.id, one.meta, @has_expired(one, statement_timestamp()) AS is_expired
+    FROM jobs_active AS one
+    WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key
+    LIMIT 1
+)
+
+-- indexed_holder(tenant, name, key): the `id` and `meta` of that job, unless it has expired.
 -- Unless the key is shared, this is its unfinished_holder, and much cheaper to plan.
-(SELECT one.id, one.meta FROM jobs_active AS one WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key)
+(SELECT entry.id, entry.meta FROM @index_entry(@tenant, @name, @key) AS entry WHERE NOT entry.is_expired)
 
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
 -- A job that only shares the key doesn't count while it is uncertain that it will run. Of several, it is the
@@ -34,12 +45,15 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
         max(holder.id)
     ) AS id
     FROM (
-        SELECT indexed.id FROM @indexed_holder(@tenant, @name, @key) AS indexed
+        SELECT indexed.id FROM @index_entry(@tenant, @name, @key) AS indexed
         UNION ALL
         SELECT one.job_id FROM job_places AS one WHERE one.gate = @key_gate(@tenant, @name, @key)
     ) AS twin
     CROSS JOIN LATERAL (
-        SELECT one.id, one.idempotency_key, one.held_by, one.meta FROM jobs_active AS one WHERE one.id = twin.id LIMIT 1
+        SELECT one.id, one.idempotency_key, one.held_by, one.meta
+        FROM jobs_active AS one
+        WHERE one.id = twin.id AND NOT @has_expired(one, statement_timestamp())
+        LIMIT 1
     ) AS holder
     WHERE holder.idempotency_key = @key
         OR NOT @is_parent_gate(holder.held_by) AND holder.held_by IS DISTINCT FROM @superseded_gate()
@@ -63,18 +77,34 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 -- finished_holder(tenant, name, key, since): the id of the job that has finished since then and holds a key, or null.
 (SELECT period.job_id FROM @key_period(@tenant, @name, @key) AS period WHERE @keeps_key(period.job_id, @since))
 
--- key_holder(tenant, name, key): the id of the job that holds a key, or null.
-coalesce(@unfinished_holder(@tenant, @name, @key), @finished_holder(@tenant, @name, @key, '-infinity'))
+-- key_holder(tenant, name, key): the id of the job that keeps an existing job from taking a key, or null.
+-- Only an enqueue takes a key from an expired job.
+coalesce(
+    @unfinished_holder(@tenant, @name, @key),
+    (SELECT entry.id FROM @index_entry(@tenant, @name, @key) AS entry),
+    @finished_holder(@tenant, @name, @key, '-infinity')
+)
 
 -- is_debounced(job): whether a job was enqueued with debounce.
 coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
 
+-- gate_of_key(job): the key_gate of a row.
+coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key_of(@job)))
+
 -- successor_of(job): the id of the job whose arguments have superseded those of this one, or null.
 -- job_keys has that job under the key's gate, from the time of its replace or, with debounce, of its start.
+-- For a replace of several jobs, see store.keys.keep_latest.
 (
     SELECT latest.job_id
-    FROM @key_period(
-        @job.tenant_id, @job.job_name, coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key_of(@job)))
+    FROM (
+        SELECT kept.job_id, kept.taken_at
+        FROM job_keys AS kept
+        WHERE kept.tenant_id = @job.tenant_id
+            AND kept.job_name = @job.job_name
+            AND kept.idempotency_key = ANY (ARRAY[@gate_of_key(@job), @gate_of_key(@job) || ' all', @gate_of_key(@job) || ' ' || @job.id])
+            AND kept.expires_at > statement_timestamp()
+        ORDER BY kept.taken_at DESC, kept.job_id = @job.id DESC, kept.job_id DESC
+        LIMIT 1
     ) AS latest
     WHERE latest.job_id <> @job.id
         AND CASE
@@ -98,15 +128,20 @@ coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
 generate_series(0, 15) AS slot
 
 -- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
-coalesce(@job.idempotency_key, @key_of(@job))
+coalesce(@job.idempotency_key, @job.meta ->> 'expired_key', @key_of(@job))
 
 -- contested_key(job): of the jobs in one redrive that have this key in common, only the first comes back.
 CASE WHEN @job.started_at IS NULL THEN @redriven_key(@job) ELSE @key_of(@job) END
 
--- redrive_conflict(job): the id of the job that keeps a row of jobs_completed from being redriven, or null.
+-- redrive_conflict(job, aliases): the id of the job that keeps a row of jobs_completed from being redriven, or null.
 -- A job with parents that never started only conflicts with one that has the same parents, as in an enqueue.
 CASE WHEN @job.idempotency_key IS NOT NULL OR @job.meta IS NOT NULL THEN coalesce(
     @successor_of(@job),
-    @key_holder(@job.tenant_id, @job.job_name, @redriven_key(@job)),
-    CASE WHEN @job.started_at IS NOT NULL THEN @unfinished_holder(@job.tenant_id, @job.job_name, (@job.meta ->> 'shared_key')) END
+    (
+        SELECT max(coalesce(
+            @key_holder(@job.tenant_id, known.name, @redriven_key(@job)),
+            CASE WHEN @job.started_at IS NOT NULL THEN @unfinished_holder(@job.tenant_id, known.name, (@job.meta ->> 'shared_key')) END
+        ))
+        FROM @few(@names_of(@job.job_name, @aliases)) AS known (name)
+    )
 ) END

@@ -46,3 +46,6 @@ UNION
     ORDER BY scheduled_at
     LIMIT %(walked)s::integer
 )
+
+-- few(array): the elements of an array, as rows. The planner expects one, or a large batch would start the JIT compiler.
+(SELECT unnest((SELECT @array)) LIMIT (SELECT NULL::bigint))

@@ -19,6 +19,8 @@ FROM unnest(
     %(have_parents)s::boolean[]
 ) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, has_parents, position)
 WHERE CASE
-    WHEN (SELECT true FROM job_places WHERE job_places.gate = wanted.key_gate AND @is_unfinished(job_places.job_id) LIMIT 1) THEN true
+    WHEN (SELECT true FROM job_places WHERE job_places.gate = wanted.key_gate AND (
+        SELECT NOT @has_expired(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = job_places.job_id
+    ) LIMIT 1) THEN true
     WHEN wanted.has_parents THEN @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) IS NOT NULL
 END

@@ -3,8 +3,9 @@
 -- ids        bigint[]
 -- key_gates  text[]    of the same length; see pgjobs_jobs_with_key
 -- keys       text[]    null for a debounced job, which never has duplicates
+-- formers    jsonb[]   the gates of a debounced job's key by its former names, for keep_debounced; or null
 --
--- The job's `meta` gets a copy of both, which stays with it in the history.
+-- The job's `meta` gets a copy of these, which stays with it in the history.
 --
 -- Returns nothing.
 -- Locks   rows that the caller has written or locked; a slot and its job_keys rows, until commit.
@@ -12,13 +13,15 @@
 WITH given AS MATERIALIZED (
     SELECT shared.gate,
         shared.shared_key,
+        shared.former_gates,
         shared.id
-    FROM unnest(%(key_gates)s::text[], %(keys)s::text[], %(ids)s::bigint[]) AS shared (gate, shared_key, id)
+    FROM unnest(%(key_gates)s::text[], %(keys)s::text[], %(formers)s::jsonb[], %(ids)s::bigint[])
+        AS shared (gate, shared_key, former_gates, id)
 ),
 copied AS (
     UPDATE jobs_active
     SET meta = coalesce(jobs_active.meta, '{}')
-        || jsonb_strip_nulls(jsonb_build_object('key_gate', given.gate, 'shared_key', given.shared_key))
+        || jsonb_strip_nulls(jsonb_build_object('key_gate', given.gate, 'shared_key', given.shared_key, 'former_gates', given.former_gates))
     FROM given
     WHERE jobs_active.id = given.id
         AND jobs_active.meta ->> 'key_gate' IS NULL

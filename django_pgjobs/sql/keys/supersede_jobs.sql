@@ -16,7 +16,7 @@ WITH superseded AS (
         (status, held_by) = (
             SELECT CASE WHEN state.is_left THEN job.status ELSE 'blocked' END,
                 CASE WHEN state.is_left THEN job.held_by ELSE @superseded_gate() END
-            FROM (SELECT job.status = 'running' OR @has_expired(job, clock_timestamp()) AND NOT @has_started(job)) AS state (is_left)
+            FROM (SELECT job.status = 'running' OR @has_expired(job, clock_timestamp())) AS state (is_left)
         )
     WHERE job.id = ANY (%(ids)s::bigint[])
     RETURNING job.id,

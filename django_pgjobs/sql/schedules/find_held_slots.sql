@@ -2,6 +2,7 @@
 --
 -- schedule_ids      bigint[]
 -- idempotency_keys  text[]    one for each schedule id; null for a job without a key
+-- aliases           jsonb     see names_of
 --
 -- Returns the 1-based `position` of each, and the `job_id` that holds the key.
 -- Index   jobs_active_idempotency
@@ -12,4 +13,5 @@ FROM unnest(
     %(idempotency_keys)s::text[]
 ) WITH ORDINALITY AS slots (schedule_id, idempotency_key, position)
 JOIN cron_schedules ON cron_schedules.id = slots.schedule_id
-CROSS JOIN LATERAL @unfinished_holder(cron_schedules.tenant_id, cron_schedules.job_name, slots.idempotency_key) AS unfinished
+CROSS JOIN unnest(@names_of(cron_schedules.job_name, %(aliases)s::jsonb)) AS known (name)
+CROSS JOIN LATERAL @unfinished_holder(cron_schedules.tenant_id, known.name, slots.idempotency_key) AS unfinished

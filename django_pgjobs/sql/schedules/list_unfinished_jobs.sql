@@ -1,6 +1,7 @@
--- list_unfinished_jobs: find which of the given jobs have not finished.
+-- list_unfinished_jobs: find which of the given jobs have neither finished nor expired.
 --
--- ids  bigint[]  the jobs; at least one
+-- ids  bigint[]     the jobs; at least one
+-- now  timestamptz  null for the server's clock; only tests pass a value
 --
 -- The second step of firing. It is a separate statement because its snapshot must be taken after the
 -- schedules were locked.
@@ -10,3 +11,4 @@
 SELECT jobs_active.id
 FROM jobs_active
 WHERE jobs_active.id = ANY (%(ids)s::bigint[])
+    AND NOT @has_expired(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp()))

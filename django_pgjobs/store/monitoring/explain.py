@@ -12,10 +12,12 @@ from ..connections.placeholders import PLACEHOLDER
 
 #: Rare or optional statements that may scan a whole table: tenant moves, the count before a bulk
 #: action, deleting whole days of history, the final check of --until-empty, max_backlog, the
-#: search for a Celery task whose send is in doubt, and the list of applied migrations.
+#: search for a Celery task whose send is in doubt or for the children of a cancelled workflow,
+#: and the list of applied migrations.
 _MAY_READ_ALL = (
     "move/",
     "administer/count_unfinished_jobs",
+    "children/list_children",
     "maintain/lock_expired_history",
     "celery_tasks/find_sent_task",
     "claim/find_work_left",
