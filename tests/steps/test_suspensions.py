@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import timedelta
 
 import pytest
 from django.db import connections
 
-from django_pgjobs import Breaker, JobContext, Limit, Retry, RetryBudget, Snooze, operations
+from django_pgjobs import (
+    Breaker,
+    Cancel,
+    JobContext,
+    Limit,
+    Retry,
+    RetryBudget,
+    Snooze,
+    operations,
+)
 from django_pgjobs.administration.operations.forecasts import foresee_reschedule
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
@@ -77,6 +87,66 @@ def test_rescheduling_skips_a_waiting_workflow(payment, delay):
     assert list(dict(foresee_reschedule([[job.id]]))) == [job.id]
     assert operations.reschedule(job, delay=delay).skipped == [job.id]
     assert ActiveJob.objects.values().get() == before
+
+
+def add_up(results):
+    return sum(one for one in results if not isinstance(one, Exception))
+
+
+def give_up(results):
+    return 3 if results == [1, 2] else Cancel()
+
+
+def raise_group(results):
+    if errors := [one for one in results if isinstance(one, BaseException)]:
+        raise BaseExceptionGroup("unpaid", [*errors, ValueError()])
+    return 3
+
+
+@pytest.mark.parametrize("react", [add_up, give_up, raise_group])
+def test_a_suspension_wins_over_an_error_that_follows_it(db, declare, react):
+    divisors = [1, 0]
+
+    @declare(max_attempts=1)
+    async def handler(context: JobContext) -> int:
+        first = context.astep("a", lambda: 1 // divisors.pop(), max_attempts=2, backoff=3_600)
+        second = context.astep("b", lambda: 2)
+        return react(await asyncio.gather(first, second, return_exceptions=True))
+
+    job = handler.enqueue()
+    run_jobs()
+    advance(3_600)
+    run_jobs()
+
+    assert job.result == 3
+
+
+def test_a_suspension_wins_over_an_error_in_a_finally_block(db, declare):
+    @declare(max_attempts=1)
+    def handler(context: JobContext) -> None:
+        try:
+            answer = context.receive("answer")
+        finally:
+            assert answer
+
+    handler.enqueue()
+
+    assert [run.outcome for run in run_jobs()] == ["snoozed"]
+
+
+def test_a_failure_wins_over_a_wait_that_suspends_during_the_cleanup(db, declare):
+    @declare(max_attempts=1)
+    async def handler(context: JobContext) -> None:
+        wait = asyncio.create_task(context.areceive("never"))
+        try:
+            await asyncio.gather(wait, context.astep("pay", lambda: 1 / 0))
+        finally:
+            await asyncio.wait([wait])
+
+    job = handler.enqueue()
+    run_jobs(raise_errors=False)
+
+    assert job.status == "dead"
 
 
 def counted():

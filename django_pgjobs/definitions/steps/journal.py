@@ -7,6 +7,7 @@ any other step runs and is added. An exception that a step or a wait raises is o
   replay raises it again. If it ends the handler instead, the step runs again.
 - Any other one, such as a suspension or a StepError, *halts* the attempt. A replay would not raise
   it, so the handler can't go past it: its next step, or its return, raises it again.
+  A suspension also replaces any error that follows it.
 """
 
 from __future__ import annotations
@@ -171,7 +172,22 @@ class Journal(Records):
 
     def settle(self, error: BaseException | None) -> None:
         """Store the remaining failures, after the handler has returned or raised ``error``."""
-        error, failures = suspension_in(error) or error, self._unrecorded()
+        self._settle(error, self._suspension_before(error))
+
+    def _suspension_before(self, error: BaseException | None) -> Suspended | None:
+        """Return the suspension that may have caused ``error``, as a result of gather() can."""
+        if not isinstance(error, Exception | BaseExceptionGroup) or isinstance(error, StepError):
+            return None
+        # A step's failure is released before the waits of other branches, so it came first.
+        causes = set(map(id, chain_of(error)))
+        is_failure = any(id(one.error) in causes for one in self._unrecorded())
+        is_failure |= any(map(self._failures_with, (error, error.__cause__)))
+        if self._halt is None or self.is_late() or (is_failure and not self._has_paused_step):
+            return None
+        return suspension_in(self._halt[0])
+
+    def _settle(self, error: BaseException | None, suspension: Suspended | None) -> None:
+        error, failures = suspension or suspension_in(error) or error, self._unrecorded()
         if self._suspension and isinstance(error, Suspended | None):
             self._hold_failures()
         causes = set() if error is None else set(map(id, chain_of(error)))
@@ -180,13 +196,7 @@ class Journal(Records):
             # gather() may have raised this instead of the failures.
             is_interrupted = True
         if is_interrupted or any(id(one.error) in causes for one in failures):
-            # These only show which step failed, so they must not replace its error.
-            with suppress(Error, LeaseLost):
-                for one in failures:
-                    self.save_failure(replace(one.step, retries=0), one.error)
-                    # Middleware may call the handler again.
-                    self._used.discard(one.step.name)
-                    one.has_reached_handler = False
+            self._show_failures(failures)
         else:
             self._go_past(failures)
             self._replay_early()
@@ -197,17 +207,20 @@ class Journal(Records):
             final |= {id(error.__cause__)} | causes & {id(one.error) for one in failures}
         if any(one.is_final and id(one.error) in final for one in self._failures.values()):
             self.context._final_error = error
+        if suspension:
+            raise suspension
         if error is None:
             self.check_not_suspended()
 
     async def asettle(self, error: BaseException | None) -> None:
         """Like ``settle``, after waiting for the steps that have begun."""
+        suspension = self._suspension_before(error)
         if self._branches is not None:
             await self._branches.close()
         if self._failures:
-            await sync_to_async(self.settle)(error)
+            await sync_to_async(self._settle)(error, suspension)
         else:
-            self.settle(error)
+            self._settle(error, suspension)
 
     def abort(self) -> None:
         """Cancel the running async steps. Call this in their event loop."""
@@ -264,6 +277,15 @@ class Journal(Records):
     def _unrecorded(self) -> list[_Failure]:
         failures = list(self._failures.values())
         return [one for one in failures if one.has_reached_handler and one.step.result is None]
+
+    def _show_failures(self, failures: list[_Failure]) -> None:
+        # These only show which step failed, so they must not replace its error.
+        with suppress(Error, LeaseLost):
+            for one in failures:
+                self.save_failure(replace(one.step, retries=0), one.error)
+                # Middleware may call the handler again.
+                self._used.discard(one.step.name)
+                one.has_reached_handler = False
 
     def _hold_failures(self) -> None:
         """Keep the failures that the handler hasn't seen, for the next attempt to raise."""
