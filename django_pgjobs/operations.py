@@ -15,7 +15,7 @@ from datetime import datetime
 from functools import partial
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
-from uuid import uuid4
+from uuid import UUID, uuid4
 
 from .administration import bulk, operations
 from .administration.access.actors import Actor
@@ -166,10 +166,16 @@ def redrive_from_step(job: OneJob, step: str, *, reason: str = "", user: Actor =
 
 
 def send_message(
-    job: OneJob, name: str, value: Any = None, *, reason: str = "", user: Actor = None
+    job: OneJob,
+    name: str,
+    value: Any = None,
+    *,
+    key: str | int | UUID | None = None,
+    reason: str = "",
+    user: Actor = None,
 ) -> bool:
     """Like ``EnqueuedJob.send``. The audit log gets the message's name, but not its value."""
-    return steps.send_message(user, read_id(job), name, value, reason=reason)
+    return steps.send_message(user, read_id(job), name, value, key=key, reason=reason)
 
 
 def reschedule(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from hashlib import sha256
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from django.db import connections, transaction
@@ -18,8 +18,18 @@ from ..store.steps import find_recipient, insert_message, resume_jobs
 from .transactions import check_transactions
 from .waking import wake_queues
 
+MessageKey = str | int | UUID | None
 
-def send_message(job_id: int, name: str, value: Any, key: str | int | UUID | None = None) -> bool:
+
+class EncodedMessage(NamedTuple):
+    """A valid message, with its value as JSON and its key as a digest."""
+
+    name: str
+    text: str
+    key: str | None
+
+
+def send_message(job_id: int, name: str, value: Any, key: MessageKey = None) -> bool:
     """Send a message, and return whether it was accepted.
 
     Raises:
@@ -27,25 +37,26 @@ def send_message(job_id: int, name: str, value: Any, key: str | int | UUID | Non
         EnqueueError: the caller's transaction is not on the job's shard, or the job has too many
             unread messages.
     """
-    text = encode_message(name, value)
+    message = encode_message(name, value, key)
+    return bool(ask_for(job_id, lambda: write_message(job_id, message)))
+
+
+def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
+    """Validate and encode a message, or raise InvalidPayload."""
+    if problem := name_problem(name):
+        raise InvalidPayload(problem)
     if key == "" or isinstance(key, bool) or not isinstance(key, str | int | UUID | None):
         raise InvalidPayload(
             f"The key of a message must be text, an integer or a UUID, not {short_repr(key)}."
         )
     # A key may be long, or personal data.
     digest = None if key is None else sha256(ascii(str(key)).encode()).hexdigest()[:32]
-    return bool(ask_for(job_id, lambda: write_message(job_id, name, text, digest)))
+    return EncodedMessage(name, encode_limited(value, "message"), digest)
 
 
-def encode_message(name: str, value: Any) -> str:
-    """Validate a message and return its encoded value, or raise InvalidPayload."""
-    if problem := name_problem(name):
-        raise InvalidPayload(problem)
-    return encode_limited(value, "message")
-
-
-def write_message(job_id: int, name: str, text: str, key: str | None = None) -> bool | None:
+def write_message(job_id: int, message: EncodedMessage) -> bool | None:
     """Send an encoded message. Return None if the current shard has no such unfinished job."""
+    name, text, key = message
     alias = get_settings().database
     job = find_recipient(connections[alias], job_id)
     if job is None:

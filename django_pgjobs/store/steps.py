@@ -50,11 +50,12 @@ class SavedStep:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """The time until the deadline of a wait, and the name and stored value of its message."""
+    """The state of a wait and its messages. See sql/steps/begin_wait.sql."""
 
     time_left: timedelta | None
     message: str | None
     payload: str | None
+    unread_for: timedelta | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +153,17 @@ def reset_attempts(connection: Executor, job_id: int, fence_token: int) -> bool:
     """Count attempts from 1 again, unless the row is locked. See sql/steps/reset_attempts.sql."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return bool(run(connection, "steps/reset_attempts", params))
+
+
+def is_breaker_open(connection: Executor, job_id: int, breaker: str | None) -> bool:
+    """Return whether a failed step keeps its try. See sql/steps/is_breaker_open.sql."""
+    params = {"job_id": job_id, "breaker": breaker}
+    return any(fetch_values(connection, "steps/is_breaker_open", params))
+
+
+def wait_for_streams(connection: Executor, job_id: int, topics: list[str]) -> None:
+    """Wait for the uncommitted messages of streams. See sql/steps/wait_for_streams.sql."""
+    execute(connection, "steps/wait_for_streams", {"job_id": job_id, "topics": topics})
 
 
 def close_message(

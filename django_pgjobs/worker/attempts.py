@@ -187,6 +187,7 @@ def context_of(
         _fence_token=job.fence_token,
         _created_us=job.created_us,
         _shard=job.shard,
+        _breaker=job.breaker,
         _meta=job.meta,
         _stopping=stopping,
     )

@@ -155,6 +155,14 @@ def test_a_message_is_confirmed_and_audited(operator, text, value):
     assert set(states_of(page_of(operator, waiting)).values()) == {"finished"}
 
 
+def test_an_operator_sends_a_stream_of_messages(operator):
+    address = page_of(operator, started(approve)).context["send_url"]
+
+    answers = [operator.post(address, {"step": "item", "key": key}) for key in "121"]
+
+    assert [answer.status_code for answer in answers] == [302, 302, 200]
+
+
 def test_a_redrive_from_a_step_is_confirmed_and_keeps_the_earlier_ones(operator):
     ended = started(approve)
     assert not any(row.redrive_url for row in page_of(operator, ended).context["steps"])

@@ -15,7 +15,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.outcomes import Cancel, Suspended
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.steps import Step, insert_message, save_step
+from django_pgjobs.store.steps import Step, begin_wait, insert_message, save_step
 from django_pgjobs.testing import advance
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until
@@ -74,6 +74,19 @@ def test_a_message_during_the_suspension_is_not_lost(connection, worker, job):
     assert status(job) == "pending"
     maintain(connection)
     assert not JobMessage.objects.get().is_new
+
+
+def test_a_wait_leaves_the_message_that_a_parallel_wait_has_missed(connection, worker, job):
+    claimed, _ = begin(worker)
+    attempt = connection, claimed.id, claimed.fence_token
+    begin_wait(*attempt, Step("first", "receive", 1), None, is_watched=False)
+    job.send("first")
+    begin_wait(*attempt, Step("second", "receive", 2), None, is_watched=False)
+    worker.fail(claimed, outcome=Outcome.SNOOZED, delay=timedelta(hours=1))
+
+    maintain(connection)
+
+    assert status(job) == "pending"
 
 
 def test_a_locked_job_is_resumed_later_and_delays_no_other(connect, connection, worker, job):

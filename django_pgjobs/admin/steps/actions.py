@@ -23,7 +23,7 @@ from ..jobs.actions import JobAction, Result, redrive_result
 
 
 class MessageForm(forms.Form):
-    """Asks for the name and the value of a message."""
+    """Asks for the name, the value and the key of a message."""
 
     step = forms.CharField(label=gettext_lazy("Name"), strip=False)
     value = forms.CharField(
@@ -32,6 +32,7 @@ class MessageForm(forms.Form):
         required=False,
         widget=forms.Textarea(attrs={"rows": 3, "cols": 60}),
     )
+    key = forms.CharField(label=gettext_lazy("Key"), required=False, empty_value=None)
     reason = reason_field(required=False)
 
     def clean_value(self) -> Any:
@@ -68,7 +69,9 @@ class StepAction(JobAction):
 
 
 def _send(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    if not send_message(user, job.pk, data["step"], data["value"], reason=data["reason"]):
+    if not send_message(
+        user, job.pk, data["step"], data["value"], key=data["key"], reason=data["reason"]
+    ):
         raise OperationError(
             _(
                 "The message was not sent. The job has finished, already has a message with this "

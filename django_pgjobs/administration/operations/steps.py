@@ -9,7 +9,7 @@ from django.db import transaction
 from ...conf import get_connection
 from ...definitions.steps.values import name_problem
 from ...exceptions import EnqueueError, OperationError
-from ...producer.messages import encode_message, write_message
+from ...producer.messages import EncodedMessage, MessageKey, encode_message, write_message
 from ...shards import ask_for, on_shard_of
 from ...store.administer import find_chosen_jobs
 from ...store.execute import JobId
@@ -25,37 +25,48 @@ MESSAGE_JOB: Final = "django_pgjobs.message_job"
 
 
 def send_message(
-    actor: Actor, job_id: int, name: str, value: Any = None, *, reason: str = ""
+    actor: Actor,
+    job_id: int,
+    name: str,
+    value: Any = None,
+    *,
+    key: MessageKey = None,
+    reason: str = "",
 ) -> bool:
     """Send a message to a job. The audit log gets its name, but not its value.
 
     Returns:
-        False if the job is finished or unknown, already has a message with this name, or its wait
-        for it has timed out.
+        False if the job is finished or unknown, already has a message with this name and key, or
+        its wait for it has timed out.
 
     Raises:
         PermissionRequired: the actor may not send messages.
-        OperationError: the id, the name, the value or the reason is invalid, or the job has too
-            many unread messages.
+        OperationError: the id, the name, the value, the key or the reason is invalid, or the job
+            has too many unread messages.
     """
     require(actor, MESSAGE_JOB)
     check_reason(reason)
     (wanted,) = wanted_ids([job_id])
     try:
-        text = encode_message(name, value)
-        return bool(ask_for(wanted, lambda: _send(actor, wanted, name, text, reason)))
+        message = encode_message(name, value, key)
+        return bool(ask_for(wanted, lambda: _send(actor, wanted, message, reason)))
     except EnqueueError as error:
         raise OperationError(str(error)) from None
 
 
-def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> bool | None:
+def _send(actor: Actor, job_id: JobId, message: EncodedMessage, reason: str) -> bool | None:
     with transaction.atomic(using=get_connection().alias):
         job = find_recipient(get_connection(), job_id)
         if job is None or not is_own(actor, job.tenant_id):
             return None
-        if is_accepted := write_message(job_id, name, text):
+        if is_accepted := write_message(job_id, message):
             record(
-                actor, "send message", name, ids=[job_id], tenants=[job.tenant_id], reason=reason
+                actor,
+                "send message",
+                message.name,
+                ids=[job_id],
+                tenants=[job.tenant_id],
+                reason=reason,
             )
     return is_accepted
 

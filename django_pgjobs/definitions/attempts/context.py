@@ -80,6 +80,7 @@ class JobContext(BaseJobContext):
     _fence_token: int = 0
     _created_us: int = 0
     _shard: str | None = None
+    _breaker: str | None = field(default=None, repr=False)
     _meta: str | None = field(default=None, repr=False)
     _deadline: float | None = None
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.

@@ -114,8 +114,7 @@ class Call:
     def _fail(self, step: Step, error: Exception) -> NoReturn:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
-        is_outage = is_unavailable(error) and connection_of(error) is journal.connection
-        if is_outage or isinstance(error, _INTERRUPTIONS) or journal.is_late():
+        if self._is_outage(error) or isinstance(error, _INTERRUPTIONS) or journal.is_late():
             raise error
         # It may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):
@@ -125,17 +124,29 @@ class Call:
             # The worker requeues the job, and the step keeps its tries.
             raise error
         tries = step.retries + 1
-        if (delay := self._delay(tries, error)) is None:
+        counted = step.retries if self._has_retries and journal.is_breaker_open() else tries
+        if counted >= (self.max_attempts or 1) or (delay := self._delay(tries, error)) is None:
             journal.fail(step, error, is_final=self.max_attempts is not None)
-        journal.save_failure(replace(step, retries=tries, time_left=delay), error)
+        journal.save_failure(replace(step, retries=counted, time_left=delay), error)
         journal.failed_steps += 1
         message = "A step failed and will be retried: id=%s attempt=%s error=%s"
         logger.warning(message, journal.job_id, tries, class_path(error))
         journal.suspend(step.name, delay)
 
+    @property
+    def _has_retries(self) -> bool:
+        return (self.max_attempts or 1) > 1
+
+    def _is_outage(self, error: Exception) -> bool:
+        """Return whether the job's database is to blame, which the worker excuses."""
+        # Without retries, the handler is entitled to the error that the function has chosen.
+        causes = chain_of(error) if self._has_retries else [error]
+        own = self.journal.connection
+        return any(is_unavailable(one) and connection_of(one) is own for one in causes)
+
     def _delay(self, tries: int, error: Exception) -> timedelta | None:
         """Return the backoff after a failure, or None if it is final."""
-        if tries >= (self.max_attempts or 1) or isinstance(error, Cancel):
+        if isinstance(error, Cancel):
             return None
         job = registry.get(self.journal.context.name)
         if not may_succeed(error, retry_on=job.retry_on, discard_on=job.discard_on):

@@ -18,7 +18,7 @@ from ...outcomes import Suspended
 from ...store.cursors import take_cursor
 from ...store.handlers import begin_record, unless_changed
 from ...store.outages import is_unavailable
-from ...store.steps import Step, read_steps, reset_attempts, save_step
+from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
 from ..arguments.payloads import encode
 from ..attempts.persistence import outlast_outage
 from ..attempts.transactions import HandlerTransaction
@@ -116,6 +116,11 @@ class Records:
         """Ask the database whether a step has its result."""
         self.persist(self._load)
         return step.name in self._steps and self._steps[step.name].result is not None
+
+    def is_breaker_open(self) -> bool:
+        """Ask the database whether the job's circuit breaker excuses a failure."""
+        keyed = self.context._breaker
+        return self.persist(lambda: is_breaker_open(self.connection, self.job_id, keyed))
 
     def persist(self, query: Callable[[], T]) -> T:
         """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""

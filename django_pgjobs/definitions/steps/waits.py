@@ -29,6 +29,7 @@ from ...store.steps import (
     check_awaited,
     close_message,
     read_awaited,
+    wait_for_streams,
 )
 from ..arguments.payloads import encode
 from .journal import Journal
@@ -49,6 +50,10 @@ _RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
 
 #: The maintenance process sees only its own shard, so the waiting job has to check for itself.
 _POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
+
+#: During a deploy, a message can arrive before the code that waits for it. So a wait with ``on``
+#: looks at an unread message again after this time, and then whenever its age has doubled.
+_REVIEW_UNREAD_AFTER: Final = timedelta(seconds=10)
 
 _ENQUEUE_AGAIN: Final = "To enqueue it again, redrive this job from the step that enqueued it"
 
@@ -82,14 +87,15 @@ def receive(
 ) -> Message:
     """Return the oldest unread message, once there is one or the wait has timed out."""
     step = journal.enter(name, "receive")
-    if not step.is_stored and on is not None:
-        step.topics = _topics_of(name, on)
     if step.result is None:
+        if step.message is None:
+            step.topics = None if on is None else _topics_of(name, on)
         wait = _begin(journal, step, timeout)
         if wait.message is None:
-            _suspend_until_deadline(journal, step, wait)
-            if step.topics is None and journal.persist(lambda: _close(journal, name)):
-                wait = _begin(journal, step, timeout)
+            at_most = LONGEST_DURATION if wait.unread_for is None else wait.unread_for
+            _suspend_until_deadline(journal, step, wait, max(at_most, _REVIEW_UNREAD_AFTER))
+            journal.persist(lambda: _wait_for_senders(journal, step))
+            wait = _begin(journal, step, timeout)
         step = replace(step, message=wait.message, timed_out=wait.message is None)
         try:
             text = encode(journal.unseal(wait.message or name, wait.payload or "null"))
@@ -165,23 +171,26 @@ def _suspend_until_deadline(
         journal.suspend(step.name, delay)
 
 
-def _close(journal: Journal, name: str) -> str | None:
-    """Time out, unless the message was sent first. In that case, return it."""
-    connection = journal.connection
+def _wait_for_senders(journal: Journal, step: Step) -> None:
+    """Return once each message that was accepted before the deadline is committed or gone."""
+    connection, topics = journal.connection, step.topics or [step.name]
     try:
         with transaction.atomic(using=connection.alias):
             previous = limit_lock_wait(connection, timeout=_LOCK_TIMEOUT)
-            found = close_message(connection, journal.job_id, journal.fence_token, name)
+            for topic in topics:
+                if not close_message(connection, journal.job_id, journal.fence_token, topic):
+                    raise journal.lost()
+            wait_for_streams(connection, journal.job_id, topics)
             limit_lock_wait(connection, timeout=previous)
+            # With ``on``, the names stay open for later waits.
+            transaction.set_rollback(step.topics is not None, using=connection.alias)
     except OperationalError as error:
         if not isinstance(error.__cause__, LockNotAvailable):
             raise
     else:
-        if not found:
-            raise journal.lost()
-        return found[0]
+        return
     # The sender was told that the message is accepted, and may still commit.
-    journal.suspend(name, _RETRY_TIMEOUT_AFTER)
+    journal.suspend(step.name, _RETRY_TIMEOUT_AFTER)
 
 
 def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str | None, str | None]:

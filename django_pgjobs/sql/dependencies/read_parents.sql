@@ -19,13 +19,10 @@ FROM (SELECT parent_id, status, result FROM edges WHERE NOT is_batch) AS edge
 -- Unlike LEFT JOIN, this is never a nested loop, which would be quadratic in the number of parents.
 FULL JOIN @finished_rows(ARRAY(SELECT parent_id FROM edges WHERE NOT is_batch)) AS ended ON ended.id = edge.parent_id
 UNION ALL
-SELECT kept.job_id, kept.job_name, kept.status, kept.result::text, NULL
-FROM pgjobs_batch_outcomes AS kept
-WHERE kept.batch_id = ANY (ARRAY(SELECT parent_id FROM edges))
-    AND NOT @is_unneeded(kept)
-UNION ALL
-SELECT member.id, member.job_name, member.status, member.result::text, member.error_message
+SELECT outcome.id, outcome.job_name, outcome.status, outcome.result::text, outcome.error_message
 FROM edges
-CROSS JOIN pgjobs_read_members(edges.parent_id, with_successes => true) AS member
+CROSS JOIN LATERAL (
+    @member_outcomes(edges.parent_id)
+) AS outcome
 WHERE edges.is_batch
-    AND NOT @is_unneeded(member)
+    AND outcome.is_reported

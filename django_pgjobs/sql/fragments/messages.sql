@@ -6,6 +6,13 @@ coalesce(@message.topic, @message.name)
 -- awaits(step, topic): whether a step receives the messages that are sent with this name.
 (@step.kind = 'receive' AND coalesce(@step.topics @> to_jsonb(@topic), @step.name = @topic))
 
+-- is_resumed_by(step, topic): whether a message resumes a wait. A deploy may have added its name to the topics.
+(@step.topics IS NOT NULL OR @awaits(@step, @topic))
+
+-- stream_lock(job_id, topic): the key of the advisory lock that the senders of a name's later messages share.
+-- The class is 'jmsg' in ASCII. The buckets keep a transaction with many recipients from filling the lock table.
+1785557863, hashtext(@job_id || '/' || @topic) & 511
+
 -- message_of(step): the name of the message that a receive step has taken, or has closed by timing out.
 coalesce(@step.message, CASE WHEN @step.topics IS NULL THEN @step.name ELSE '' END)
 
@@ -16,6 +23,19 @@ WHERE reader.job_id = @job_id AND reader.kind = 'receive' AND reader.finished_at
 
 -- saved_result(job, has_reader): the result to save for a deleted member of a batch. SQL's null means that it is lost.
 CASE WHEN @job.result IS NULL THEN 'null' WHEN @has_reader THEN @job.result END
+
+-- reported_columns(job): what a handler is told about a row of jobs_completed, and whether its result `is_lost`.
+@job.id, @job.job_name, @job.status, @job.result, @job.error_message, @job.payload = '{"$erased": true}' AS is_lost
+
+-- member_outcomes(batch_id): a query for the reported_columns of a batch's finished members, also the deleted ones.
+-- A handler gets only those with `is_reported`: an unneeded or superseded member has not failed.
+SELECT @reported_columns(member), NOT @is_unneeded(member) AS is_reported
+FROM pgjobs_read_members(@batch_id, with_successes => true) AS member
+UNION ALL
+SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL, kept.status = 'completed' AND kept.result IS NULL,
+    NOT @is_unneeded(kept)
+FROM pgjobs_batch_outcomes AS kept
+WHERE kept.batch_id = @batch_id
 
 -- awaited_jobs(kind, awaited): the WITH queries for what a job waits for.
 -- `singles` is the awaited job, or the existing jobs that held the keys of the batch's members.

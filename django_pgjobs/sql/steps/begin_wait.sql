@@ -12,8 +12,8 @@
 -- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
 --
 -- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
--- the lease is lost.
--- Locks   the rows of job_cursors and pgjobs_steps, until commit.
+-- the lease is lost. With topics, `unread_for` is the age of the newest unread message of any name.
+-- Locks   the rows of job_cursors and pgjobs_steps, and those of new messages, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
     SELECT jobs_active.id,
@@ -47,13 +47,41 @@ saved AS (
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,
         finished_at = NULL,
+        topics = excluded.topics,
         is_watched = excluded.is_watched
     WHERE step.result IS NULL
     RETURNING step.deadline, step.kind, step.name, step.topics, step.message
+),
+-- This attempt sees these messages, so they need not resume the job, unless a parallel wait has just missed one.
+seen AS (
+    UPDATE pgjobs_messages
+    SET is_new = false
+    WHERE pgjobs_messages.ctid = ANY (ARRAY(
+        SELECT message.ctid
+        FROM job, saved, pgjobs_messages AS message
+        WHERE message.job_id = %(job_id)s::bigint
+            AND message.is_new
+            AND saved.kind = 'receive'
+            AND NOT EXISTS (
+                SELECT FROM pgjobs_steps AS other
+                WHERE other.job_id = %(job_id)s::bigint
+                    AND other.claim = job.claims
+                    AND other.finished_at IS NULL
+                    AND @awaits(other, @topic_of(message))
+            )
+        FOR NO KEY UPDATE OF message SKIP LOCKED
+    ))
 )
 SELECT saved.deadline - statement_timestamp() AS time_left,
     oldest.name AS message,
-    oldest.payload
+    oldest.payload,
+    (
+        SELECT statement_timestamp() - max(message.sent_at)
+        FROM pgjobs_messages AS message
+        WHERE saved.topics IS NOT NULL
+            AND message.job_id = %(job_id)s::bigint
+            AND message.name NOT IN (@read_messages(%(job_id)s::bigint))
+    ) AS unread_for
 FROM saved
 LEFT JOIN LATERAL (
     SELECT message.name, message.payload

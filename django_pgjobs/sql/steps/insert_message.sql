@@ -12,11 +12,12 @@
 -- Another is a job that could still be replaced, whose new arguments must not get the message.
 --
 -- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that races
--- the deadline, the primary key decides: see close_message.
+-- the deadline, the primary key decides: see close_message. Nobody can guess the primary key of a name's later
+-- messages, so those take a lock: see wait_for_streams.
 --
 -- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
 -- because the job `is_full`; no row if the job is not here.
--- Locks   the new row, until commit. Waits for an open transaction that has sent the same message.
+-- Locks   the new row and that lock, until commit. Waits for an open transaction that has sent the same message.
 -- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
     SELECT jobs_active.id,
@@ -63,7 +64,9 @@ sent AS (
                 AND step.deadline <= statement_timestamp()
         )
     ON CONFLICT DO NOTHING
-    RETURNING job_id
+    RETURNING CASE
+        WHEN %(name)s::text <> %(topic)s::text THEN pg_advisory_xact_lock_shared(@stream_lock(job_id, %(topic)s::text))
+    END
 )
 SELECT EXISTS (SELECT FROM sent) AS is_accepted,
     verdict.is_full

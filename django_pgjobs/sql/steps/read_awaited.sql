@@ -12,20 +12,16 @@
 -- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
 WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
 found AS MATERIALIZED (
-    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
+    SELECT @reported_columns(job), %(kind)s::text = 'job' OR NOT @is_unneeded(job) AS is_reported
     FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
     UNION ALL
-    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
-    FROM pgjobs_read_members((SELECT batch.id FROM batch), with_successes => true) AS job
-    UNION ALL
-    SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL, kept.status = 'completed' AND kept.result IS NULL
-    FROM pgjobs_batch_outcomes AS kept
-    WHERE kept.batch_id = (SELECT batch.id FROM batch)
+    @member_outcomes((SELECT batch.id FROM batch))
 ),
 ended AS MATERIALIZED (
     SELECT DISTINCT ON (found.id) found.id, found.job_name, found.status, found.result, found.error_message, found.is_lost
     FROM found
-    WHERE NOT EXISTS (SELECT FROM unfinished)
+    WHERE found.is_reported
+        AND NOT EXISTS (SELECT FROM unfinished)
 ),
 measured AS MATERIALIZED (
     SELECT coalesce(sum(octet_length(concat(ended.id, ended.job_name, ended.status, ended.result, ended.error_message))), 0) AS size

@@ -19,7 +19,7 @@ WITH locked AS MATERIALIZED (
                 SELECT true
                 FROM pgjobs_steps AS step
                 WHERE @is_current_wait(step, jobs_active)
-                    AND (step.name = given.name OR @awaits(step, given.name))
+                    AND (step.name = given.name OR @is_resumed_by(step, given.name))
                 LIMIT 1
             )
         FOR NO KEY UPDATE SKIP LOCKED

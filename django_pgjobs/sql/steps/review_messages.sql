@@ -15,7 +15,7 @@ WITH found AS MATERIALIZED (
         @topic_of(message) AS name,
         (
             SELECT EXISTS (
-                SELECT FROM pgjobs_steps AS step WHERE @is_current_wait(step, job) AND @awaits(step, @topic_of(message))
+                SELECT FROM pgjobs_steps AS step WHERE @is_current_wait(step, job) AND @is_resumed_by(step, @topic_of(message))
             ) AND message.name NOT IN (
                 @read_messages(message.job_id)
             )
