@@ -19,6 +19,7 @@ def parse_options():
     add("--programs", type=int, default=20, help="how many programs a run has")
     add("--only", type=int, nargs="+", metavar="PROGRAM", help="run only these programs")
     add("--quick", action="store_true", help="skip the jobs that have a fault at only one point")
+    add("--fault", nargs="+", help="inject only these faults, such as crash or deploy")
     add("--revision", help="test the package of a git revision")
     return parser.parse_args()
 
@@ -27,7 +28,12 @@ def check_seed(seed, options, code):
     """Print the failing programs of one seed, shrunk; return their number."""
     programs = options.only or list(range(1, options.programs + 1))
     report = run_driver(
-        code, "tests.replays.driver", seed=seed, programs=programs, singly=not options.quick
+        code,
+        "tests.replays.driver",
+        seed=seed,
+        programs=programs,
+        singly=not options.quick,
+        kinds=options.fault,
     )
     for case in report["cases"]:
         print(case, end="\n\n")

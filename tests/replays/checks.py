@@ -10,10 +10,11 @@ def plays_of(program, faults, *, singly):
     """Yield a run without faults, then those with a fault at all points, and at single points."""
     yield (plain := Play(program).run())
     for fault in faults:
-        yield Play(program, fault).run()
-        for point in plain.points if singly else ():
-            if point[0] in FAULTS[fault]:
-                yield Play(program, fault, point).run()
+        points = [point for point in plain.points if point[0] in FAULTS[fault]]
+        if points:
+            yield Play(program, fault).run()
+        for point in points if singly and len(points) > 1 else ():
+            yield Play(program, fault, point).run()
 
 
 def differences_of(play):
@@ -25,7 +26,7 @@ def differences_of(play):
         subjects.append("failures")
     expected = run_in_memory(play.program, play.world.raised)
     pairs = {name: (getattr(expected, name), getattr(play.world, name)) for name in subjects}
-    pairs["steps begun after the request to stop"] = ([], play.late_steps)
+    pairs["work begun after the request to stop"] = ([], play.late_steps)
     return {name: pair for name, pair in pairs.items() if pair[0] != pair[1]}
 
 

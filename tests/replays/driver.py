@@ -19,20 +19,21 @@ from tests.replays.programs import draw_program
 HUNG_AFTER = 300
 
 
-def main(seed, programs, singly=False):
+def main(seed, programs, singly=False, kinds=None):
     django.setup()
     from tests.replays.checks import describe, differences_of, plays_of, shrunk
-    from tests.replays.product import FAULTS
+    from tests.replays.product import FAULTS, INTERRUPTIONS
 
     call_command("migrate", verbosity=0)
     with connection.cursor() as cursor:
         cursor.execute("CREATE TABLE effects (key text)")
     has_full_api = "max_attempts" in inspect.signature(django_pgjobs.JobContext.step).parameters
+    kinds = kinds or (FAULTS if has_full_api else INTERRUPTIONS)
     runs, faults, cases = 0, Counter(), []
     for number in programs:
         faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
         program = draw_program(seed, number, has_full_api=has_full_api)
-        for play in plays_of(program, FAULTS, singly=singly):
+        for play in plays_of(program, kinds, singly=singly):
             runs += 1
             faults += {play.fault: play.faults}
             if differences_of(play):

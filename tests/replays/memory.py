@@ -43,9 +43,9 @@ class MemoryScript(Script):
     async def run_receive(self, key, until, sent, stream):
         return (False, None) if sent == "never" else (True, key)
 
-    async def run_child(self, key, dies):
+    async def run_child(self, key, dies, in_batch):
         self.world.effects.append(key)
-        return ("dead", None) if dies else ("completed", key)
+        return [("dead", None) if dies else ("completed", key)]
 
     async def run_together(self, branches, how):
         errors = {}

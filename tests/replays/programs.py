@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import count
 from random import Random
 from textwrap import indent
@@ -57,7 +57,7 @@ def shrink(block):
 
 
 def draw_program(seed, number, *, has_full_api=True):
-    """Without the full API, a program uses no step retries, dates or streams of messages."""
+    """Without the full API, a program uses no step retries, dates, streams or batches."""
     author = Author(Random(f"{seed}/{number}"), has_full_api)
     return Program(author.block(2) + author.block(1), author.is_async)
 
@@ -65,6 +65,8 @@ def draw_program(seed, number, *, has_full_api=True):
 class Author:
     def __init__(self, random, has_full_api):
         self.choose = random.choice
+        # Variants are drawn separately, so that a new one leaves each program its structure.
+        self.vary = partial(Random(str(random.getstate())).choice, [False, True, True])
         self.has_full_api = has_full_api
         self.is_async = self.choose([False, True])
         self.numbers = count(1)
@@ -97,7 +99,8 @@ class Author:
     def wait(self):
         method = self.choose(["sleep", "sleep", "receive", "receive", "child"])
         if method == "child":
-            return self.call(method, dies=self.choose([False, True]))
+            dies, in_batch = self.choose([False, True]), self.has_full_api and self.vary()
+            return self.call(method, dies=dies, in_batch=in_batch)
         until = self.choose(["duration", "time left", *["date"] * self.has_full_api])
         if method == "sleep":
             return self.call(method, until=until)
@@ -142,6 +145,8 @@ class Author:
 
     def gather_blocks(self, depth):
         how = self.choose(["catch", "task group", "return exceptions"])
+        if how == "return exceptions" and self.has_full_api and self.vary():
+            how = "check results"
         return self.gather([self.block(depth), self.block(depth)], how)
 
     def gather(self, blocks, how):

@@ -94,9 +94,9 @@ class Script:
         key = await self.begin(label)
         self.end(key, await self.run_receive(key, until, sent, label if stream else None))
 
-    async def child(self, label, *, dies=False):
+    async def child(self, label, *, dies=False, in_batch=False):
         key = await self.begin(label)
-        self.end(key, await self.run_child(key, dies))
+        self.end(key, await self.run_child(key, dies, in_batch))
 
     async def gather(self, *functions, how):
         async def run(function, branch):
@@ -104,7 +104,7 @@ class Script:
                 await function(branch)
             except Failure as error:
                 branch.catch(error)
-                if how in {"raise", "return exceptions"}:
+                if how in {"raise", "return exceptions", "check results"}:
                     raise
 
         branches = [copy(self) for _ in functions]

@@ -11,7 +11,17 @@ from tests.replays.programs import Program, Statement, draw_program
 
 DRIVER = "tests.replays.driver"
 SEED = 1
-PROGRAMS = [30, 33, 165, 253]
+PROGRAMS = [5, 30, 165, 906]
+
+#: For each fault, a program with which it finds a bug of 90d97cfa, and a part of the report.
+FOUND_BY = {
+    "suspension": (906, "TypeError"),
+    "open breaker": (594, "open breaker, at"),
+    "replace": (5, "('cancelled', None)"),
+    "cancellation of children": (5, "['a child']"),
+    "deploy": (672, "(False, None)"),
+    "slow sender": (672, "(False, None)"),
+}
 
 
 @pytest.mark.process
@@ -23,6 +33,7 @@ def test_interrupted_workflows_take_the_same_path():
     if report["cases"]:
         pytest.fail("\n\n".join(report["cases"]), pytrace=False)
     assert set(report["faults"]) >= {"suspension", "crash", "shutdown", "cancellation"}
+    assert set(report["faults"]) >= set(FOUND_BY)
 
 
 @pytest.mark.thorough
@@ -39,6 +50,21 @@ def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     assert any("fails=" in case and "status as a job:  completed" in case for case in cases)
     # A wait until a date failed once that date had come.
     assert any("must not be negative" in case for case in cases)
+
+
+@pytest.mark.thorough
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+@pytest.mark.old_bugs
+@pytest.mark.parametrize("fault", FOUND_BY)
+def test_the_known_bugs_between_steps_and_other_features_are_found(tmp_path, fault):
+    (release,) = [release for release in RELEASES if release.commit.startswith("90d97cfa")]
+    code, (program, sign) = extract(release, tmp_path), FOUND_BY[fault]
+
+    (case,) = run_driver(code, DRIVER, seed=SEED, programs=[program], kinds=[fault])["cases"]
+
+    assert sign in case
 
 
 @pytest.mark.parametrize(
