@@ -53,24 +53,25 @@ saved AS (
     RETURNING step.deadline, step.kind, step.name, step.topics, step.message
 ),
 -- This attempt sees these messages, so they need not resume the job, unless a parallel wait has just missed one.
-seen AS (
+seen AS MATERIALIZED (
+    SELECT message.ctid
+    FROM job, saved, pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+        AND message.is_new
+        AND saved.kind = 'receive'
+        AND NOT EXISTS (
+            SELECT FROM pgjobs_steps AS other
+            WHERE other.job_id = %(job_id)s::bigint
+                AND other.claim = job.claims
+                AND other.finished_at IS NULL
+                AND @awaits(other, @topic_of(message))
+        )
+    FOR NO KEY UPDATE OF message SKIP LOCKED
+),
+marked AS (
     UPDATE pgjobs_messages
     SET is_new = false
-    WHERE pgjobs_messages.ctid = ANY (ARRAY(
-        SELECT message.ctid
-        FROM job, saved, pgjobs_messages AS message
-        WHERE message.job_id = %(job_id)s::bigint
-            AND message.is_new
-            AND saved.kind = 'receive'
-            AND NOT EXISTS (
-                SELECT FROM pgjobs_steps AS other
-                WHERE other.job_id = %(job_id)s::bigint
-                    AND other.claim = job.claims
-                    AND other.finished_at IS NULL
-                    AND @awaits(other, @topic_of(message))
-            )
-        FOR NO KEY UPDATE OF message SKIP LOCKED
-    ))
+    WHERE pgjobs_messages.ctid = ANY (ARRAY(SELECT seen.ctid FROM seen))
 )
 SELECT saved.deadline - statement_timestamp() AS time_left,
     oldest.name AS message,
