@@ -40,6 +40,7 @@ from ..store.keys import (
     keep_latest,
     list_marker_slots,
     lock_duplicates,
+    mark_superseded,
     probe_sharers,
     replace_jobs,
     supersede_jobs,
@@ -290,6 +291,7 @@ def _resolve(
     changes: dict[JobId, NewJob] = {}
     added: dict[int, NewJob] = {}
     outdated: list[Duplicate] = []
+    running: list[JobId] = []
     for index, some in duplicates.items():
         job = jobs[index]
         if blockers := yields_to(job, some):
@@ -297,6 +299,7 @@ def _resolve(
             continue
         changes |= {other.id: job for other in unstarted(some)}
         outdated += [other for other in to_change(job, some) if other.id not in changes]
+        running += [other.id for other in some if other.state == "running"]
         if replaced := waiting(some):
             found[index] = handle_of(replaced[0].id, job, "replaced")
         else:
@@ -311,6 +314,10 @@ def _resolve(
     for job in added.values():
         if job.shared_key:
             _take_key_after_commit(connection, job)
+    if running:
+        transaction.on_commit(
+            lambda: mark_superseded(connection, running), using=connection.alias, robust=True
+        )
     return found
 
 

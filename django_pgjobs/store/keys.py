@@ -181,6 +181,11 @@ def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:
     execute(connection, "keys/supersede_jobs", {"ids": bigints(ids)})
 
 
+def mark_superseded(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Make the running attempts of jobs their last. See sql/keys/mark_superseded.sql."""
+    execute(connection, "keys/mark_superseded", {"ids": bigints(ids)})
+
+
 def index_key(connection: Executor, job_id: JobId) -> None:
     """Put a locked job's shared key into the unique index. See sql/keys/index_key.sql."""
     execute(connection, "keys/index_key", {"id": job_id})

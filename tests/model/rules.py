@@ -99,7 +99,7 @@ class Queue:
 
     def chosen(self, request, jobs):
         """Of several holders, a plain enqueue gets the newest, preferably without parents."""
-        newest = max(jobs, key=lambda one: (not one.shares_key, one.name))
+        newest = max(jobs, key=lambda one: (not self.successor(one), not one.shares_key, one.name))
         return jobs[0] if request.replace else newest
 
     def draft(self, request):

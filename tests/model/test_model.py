@@ -32,6 +32,8 @@ def test_the_package_agrees_with_the_model():
 def test_rare_games_agree_too():
     """A fallback is redriven beside a duplicate, and a retry that is due is postponed."""
     assert run_driver(seed=4, games=[46, 72])["cases"] == []
+    # The successor of a job that runs under a former name is erased.
+    assert run_driver(seed=1, games=[398])["cases"] == []
 
 
 @pytest.mark.thorough
