@@ -212,6 +212,8 @@ class ResultBackend(ResultStorage):
         """Return the members' results by task id. Raises ChordError if one has failed."""
         values = {}
         for task_id, part in parts.items():
+            if not part:
+                raise ChordError(f"The result of dependency {task_id} was erased.")
             state, value = self.decode(part)
             if state in states.EXCEPTION_STATES:
                 value = self.exception_to_python(value)

@@ -20,7 +20,7 @@ from django.db import Error, connections
 
 from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, mark_final_error
-from ..definitions.attempts.persistence import retry_write
+from ..definitions.attempts.persistence import is_in_transaction, retry_write
 from ..outcomes import Cancel, Expired, Snooze
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
@@ -171,7 +171,7 @@ def hold_replacements() -> None:
     @wraps(on_replace)
     def hold(task: Any, sig: Any) -> Any:
         run = current_run.get()
-        in_transaction = any(one.in_atomic_block for one in connections.all(initialized_only=True))
+        in_transaction = any(map(is_in_transaction, connections.all(initialized_only=True)))
         if run is None or task.request.is_eager or not in_transaction:
             return on_replace(task, sig)
         run.replacement = sig

@@ -68,7 +68,7 @@ GRANT SELECT ON pgjobs_job_pauses TO :"worker";
 GRANT SELECT, INSERT, UPDATE (completed, failed, dead, microseconds) ON pgjobs_job_periods TO :"worker";
 GRANT SELECT, INSERT, UPDATE (is_new) ON pgjobs_messages TO :"worker";
 GRANT SELECT, INSERT, UPDATE (waits_for, is_starving, costs, expires_at), DELETE ON pgjobs_reservations TO :"worker";
-GRANT SELECT, INSERT, UPDATE (finished_at, deadline, claim, timed_out, is_watched, result, error, retries, message) ON pgjobs_steps TO :"worker";
+GRANT SELECT, INSERT, UPDATE (finished_at, deadline, claim, timed_out, is_watched, result, error, retries, topics, message) ON pgjobs_steps TO :"worker";
 GRANT SELECT ON queue_config TO :"worker";
 GRANT SELECT, INSERT, UPDATE (completed, failed, dead, started) ON queue_minutes TO :"worker";
 GRANT SELECT ON tenant_config TO :"worker";

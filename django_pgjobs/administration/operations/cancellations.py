@@ -22,6 +22,7 @@ from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.children import check_children, list_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
+from ...store.gates.hooks import declare_task_hooks
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
@@ -116,6 +117,7 @@ def send_cancelled(ids: list[JobId]) -> None:
 def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=get_connection().alias):
+        declare_task_hooks(get_connection(), ids)
         found = cancel_jobs(get_connection(), ids, reason=text)
         if others := sorted(set(ids) - {job.id for job in found}):
             superseded, _ = cancel_superseded(get_connection(), others)

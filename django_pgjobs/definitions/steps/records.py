@@ -119,7 +119,7 @@ class Records:
 
     def is_breaker_open(self) -> bool:
         """Ask the database whether the job's circuit breaker excuses a failure."""
-        keyed = self.context._breaker  # noqa: SLF001 - hidden only from handlers
+        keyed = self.context._breaker
         return self.persist(lambda: is_breaker_open(self.connection, self.job_id, keyed))
 
     def persist(self, query: Callable[[], T]) -> T:

@@ -117,16 +117,7 @@ owned AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AS is_interrupted,
             given.outcome IN ('snoozed', 'released') OR job.is_unstarted AND job.losses < 3 AS is_requeued,
-            EXISTS (
-                SELECT FROM breakers
-                WHERE breakers.state <> 'closed'
-                    AND breakers.keyed_by IS NULL
-                    AND job.job_name = ANY (breakers.job_names)
-            ) OR EXISTS (
-                SELECT FROM breakers
-                WHERE breakers.state <> 'closed'
-                    AND breakers.name = given.breaker
-            ) AS is_breaker_open
+            @is_breaker_open(job.job_name, given.breaker) AS is_breaker_open
     ) AS cause
     CROSS JOIN LATERAL (
         SELECT job.cancel_requested OR given.outcome = 'cancelled' AS is_cancelled,

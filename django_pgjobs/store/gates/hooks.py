@@ -44,6 +44,11 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
     execute(connection, "finish/declare_hooks", params)
 
 
+def declare_task_hooks(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Give unknown Celery tasks their hook. See sql/administer/declare_task_hooks.sql."""
+    execute(connection, "administer/declare_task_hooks", {"ids": list(ids)})
+
+
 def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
     """Map the hook jobs of these failed jobs to them. See sql/administer/find_hook_jobs.sql."""
     rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})

@@ -40,6 +40,7 @@ def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events
     untidy.leave.apply_async(("without autocommit", "fail"), link_error=errback)
     assert called.get(PATIENCE) == 4
     assert untidy.leave.delay("without autocommit", "retry").get(PATIENCE) == 1
+    assert untidy.leave.delay("without autocommit", "replace").get(PATIENCE) == 3
     for state in untidy.STATES:
         header = [untidy.leave.si(state) | untidy.leave.si(state)]
         assert chord(header, tasks.total.s(), app=app).delay().get(PATIENCE) == 1, state

@@ -270,3 +270,4 @@ class TestResults:
         advance(timedelta(minutes=2))
         run_jobs()
         assert result.state == "FAILURE"
+        assert "erased" in str(result.result)

@@ -75,9 +75,9 @@ def test_and_in_any_format(db, wire, route):
     assert_fails(result)
 
 
-@pytest.mark.parametrize("route", ["purge"])
+@pytest.mark.parametrize("route", ["purge", "cancel, then purge the rest", "erase"])
 def test_and_for_a_task_that_no_worker_has(db, app, route):
-    result, job = open_chord(app.signature("shop.removed", countdown=600))
+    result, job = open_chord(app.signature("shop.removed", [EMAIL], countdown=600))
 
     ROUTES[route](job)
 

@@ -38,6 +38,8 @@ def leave(self, state, then="return"):
     STATES[state]()
     if then == "fail":
         raise KeyError(state)
+    if then == "replace":
+        return self.replace(add.s(1, 2))
     if then == "retry":
         raise self.retry(countdown=0, queue="feeds")
     return 1
