@@ -81,7 +81,9 @@ def measure_defaults(connection: Executor) -> dict[str, int | None]:
 def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
     """Count the rows of ``table`` whose day has no partition, up to ``limit``."""
     query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} LIMIT {}) AS netted")
-    ((rows,),) = connection.execute(query.format(_default_rows(connection, table), limit))
+    with connection.cursor() as cursor:
+        cursor.execute(query.format(_default_rows(connection, table), limit))
+        ((rows,),) = cursor.fetchall()
     return int(rows)
 
 
