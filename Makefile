@@ -30,7 +30,7 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough old-bugs explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough old-bugs explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills celery-pretix brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -138,6 +138,9 @@ tour: $(READY) ## use the main features beside other Django packages; needs redi
 
 celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a worker every second
 	$(BIN)/python -m tests.celery.kills
+
+celery-pretix: $(READY) ## sell tickets with pretix on the transport, directly and behind PgBouncer
+	$(BIN)/python -m tests.celery.pretix
 
 bench: $(READY) ## measure
 	$(BIN)/python -m benchmarks
