@@ -30,27 +30,42 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough old-bugs explore budgets mutants browser chaos kills combinations model outages interruptions replays compatibility soak tour incidents celery-suite celery-addons celery-kills celery-pretix brokers bench docs reference messages containers audit sbom grants format matrix clean
 
-help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
-
-demo: $(READY_FOR_DEMO) ## run the example shop from beginning to end, and print what happened
-	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.demo
-
-serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to look at in its admin
-	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
+### Every day
+.PHONY: test pytest lint format serve
 
 # Each of the checks uses only one CPU.
 test: $(READY) ## run the checks, and the quick tests of every feature
 	$(MAKE) --no-print-directory --jobs 2 --output-sync mypy pyright lint migrations || failed=1; \
 	    $(MAKE) --no-print-directory pytest && test -z "$$failed"
 
+pytest: $(READY) ## run the quick tests only
+	$(PYTEST) -m quick $(PYTEST_OPTIONS)
+
 lint: $(READY) ## check style, format, import layers, SQL files and docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
 	DATABASE_URL=postgres://unused/unused $(BIN)/python -m pytest --quiet tests/lint
+
+format: $(READY) ## put imports and layout in order
+	$(BIN)/ruff check --fix .
+	$(BIN)/ruff format .
+
+serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to look at in its admin
+	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
+
+### Before a merge
+.PHONY: thorough compatibility docs types mypy pyright migrations
+
+thorough: $(READY) ## run the tests that `make test` leaves out
+	$(PYTEST) -m "not quick and not old_bugs" $(PYTEST_OPTIONS)
+
+compatibility: $(READY) ## run the last release's own tests on today's package, or those of COMMIT=3188fa1
+	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT))
+
+docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
+	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html
 
 types: mypy pyright ## check types
 
@@ -63,60 +78,45 @@ pyright: $(READY)
 migrations: $(READY) ## check that models and migrations agree
 	$(BIN)/python tools/postgres.py run -- $(BIN)/python -m django makemigrations --check --dry-run
 
-pytest: $(READY) ## run the quick tests only
-	$(PYTEST) -m quick $(PYTEST_OPTIONS)
+### Generated files
+.PHONY: reference messages grants
 
-thorough: $(READY) ## run the tests that `make test` leaves out
-	$(PYTEST) -m "not quick and not old_bugs" $(PYTEST_OPTIONS)
+reference: $(READY) ## generate the API, settings and signals pages from the source
+	$(BIN)/python -m tools.reference
 
-old-bugs: $(READY) ## check that the generated suites still find the bugs of old releases
-	$(PYTEST) -m old_bugs $(PYTEST_OPTIONS)
+messages: $(READY) ## bring the translations up to date with the texts
+	$(BIN)/python -m tools.messages
+
+grants: $(READY) ## derive the privileges of database roles from the statements
+	$(BIN)/python tools/grants.py
+
+### Long searches (CONTRIBUTING.md says which to run after which change)
+.PHONY: model combinations replays explore interruptions outages chaos kills soak brokers tour old-bugs
+
+model: $(READY) ## compare the queue's rules with their model: make model SEED="1 2"
+	$(BIN)/python -m tests.model --seed $(SEED)
+
+combinations: $(READY) ## check job options in random combinations: make combinations SEED="1 2"
+	$(BIN)/python -m tests.combinations --seed $(SEED)
+
+replays: $(READY) ## interrupt generated workflows at every point: make replays SEED="1 2"
+	$(BIN)/python -m tests.replays --seed $(SEED)
 
 explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=1
 	PGJOBS_SCHEDULES=$(SCHEDULES) PGJOBS_SEED=$(SEED) \
 	    $(BIN)/python -m pytest tests/protocol/test_interleavings.py --timeout 1800 $(PYTEST_OPTIONS)
 
-budgets: $(READY) ## count what the admin's pages cost with 11 million jobs; needs 6 GB of disk
-	$(BIN)/python -m pytest tests/admin/at_scale.py --capture no --quiet --timeout 3600
+interruptions: $(READY) ## interrupt handlers at 2,000 random points: make interruptions SEED=1
+	$(BIN)/python -m tests.interruptions --count 2000 --seed $(SEED)
 
-mutants: $(READY) ## take out each guard of the admin, and see its test fail
-	$(BIN)/python -m pytest tests/admin/mutants.py $(PYTEST_OPTIONS)
-
-browser: $(READY) ## look at every page in every view, with Django's theme and with django-unfold
-	for settings in tests.settings tests.browser.unfold_settings; do \
-	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser --ds $$settings \
-	        -m "not process" $(PYTEST_OPTIONS) || exit; \
-	done
+outages: $(READY) ## inject each kind of database outage at each statement
+	$(BIN)/python -m tests.outages
 
 chaos: $(READY) ## break everything at once: make chaos SECONDS=45 SEED=1
 	$(BIN)/python -m tests.chaos --seconds $(SECONDS) --seed $(SEED)
 
 kills: $(READY) ## kill a worker every second: make kills JOBS=100000 SECONDS=60
 	$(BIN)/python -m tests.chaos --kill $(JOBS) --seconds $(SECONDS)
-
-# They mostly wait, so there are more at once than CPUs.
-incidents: $(READY) ## play incidents from alert to recovery, and a calm site: make incidents MINUTES=30
-	PGJOBS_CALM_MINUTES=$(MINUTES) $(PYTEST) -m "" --timeout 0 $(PYTEST_OPTIONS) -n 5 \
-	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/undone_plays.py \
-	    tests/incidents/test_paused_queue.py
-
-combinations: $(READY) ## check job options in random combinations: make combinations SEED="1 2"
-	$(BIN)/python -m tests.combinations --seed $(SEED)
-
-model: $(READY) ## compare the queue's rules with their model: make model SEED="1 2"
-	$(BIN)/python -m tests.model --seed $(SEED)
-
-outages: $(READY) ## inject each kind of database outage at each statement
-	$(BIN)/python -m tests.outages
-
-interruptions: $(READY) ## interrupt handlers at 2,000 random points: make interruptions SEED=1
-	$(BIN)/python -m tests.interruptions --count 2000 --seed $(SEED)
-
-replays: $(READY) ## interrupt generated workflows at every point: make replays SEED="1 2"
-	$(BIN)/python -m tests.replays --seed $(SEED)
-
-compatibility: $(READY) ## run the last release's own tests on today's package, or those of COMMIT=3188fa1
-	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT))
 
 soak: $(READY) ## run three million mixed jobs, and fail if the worker's memory keeps growing
 	$(BIN)/python -m tests.soak
@@ -127,14 +127,41 @@ brokers: $(READY) ## kill relay, broker and database in turn: make brokers EVENT
 	PGJOBS_EVENTS=$(EVENTS) $(BIN)/python -m pytest -v -m thorough \
 	    tests/outbox/test_kills.py tests/celery/test_lane.py
 
+tour: $(READY) ## use the main features beside other Django packages; needs redis-server
+	$(BIN)/tox run -e tour
+
+old-bugs: $(READY) ## check that the generated suites still find the bugs of old releases
+	$(PYTEST) -m old_bugs $(PYTEST_OPTIONS)
+
+### Admin and alerts
+.PHONY: browser budgets mutants incidents
+
+browser: $(READY) ## look at every page in every view, with Django's theme and with django-unfold
+	for settings in tests.settings tests.browser.unfold_settings; do \
+	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser --ds $$settings \
+	        -m "not process" $(PYTEST_OPTIONS) || exit; \
+	done
+
+budgets: $(READY) ## count what the admin's pages cost with 11 million jobs; needs 6 GB of disk
+	$(BIN)/python -m pytest tests/admin/at_scale.py --capture no --quiet --timeout 3600
+
+mutants: $(READY) ## take out each guard of the admin, and see its test fail
+	$(BIN)/python -m pytest tests/admin/mutants.py $(PYTEST_OPTIONS)
+
+# They mostly wait, so there are more at once than CPUs.
+incidents: $(READY) ## play incidents from alert to recovery, and a calm site: make incidents MINUTES=30
+	PGJOBS_CALM_MINUTES=$(MINUTES) $(PYTEST) -m "" --timeout 0 $(PYTEST_OPTIONS) -n 5 \
+	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/undone_plays.py \
+	    tests/incidents/test_paused_queue.py
+
+### Celery
+.PHONY: celery-suite celery-addons celery-kills celery-pretix
+
 celery-suite: $(READY) ## run Celery's own integration tests against both workers; needs redis-server
 	$(BIN)/python -m tests.celery.suite
 
 celery-addons: $(READY) ## run Celery's add-ons and Flower on the transport; needs redis-server and Chromium
 	$(BIN)/python -m tests.celery.addons
-
-tour: $(READY) ## use the main features beside other Django packages; needs redis-server
-	$(BIN)/tox run -e tour
 
 celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a worker every second
 	$(BIN)/python -m tests.celery.kills
@@ -142,17 +169,17 @@ celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a work
 celery-pretix: $(READY) ## sell tickets with pretix on the transport, directly and behind PgBouncer
 	$(BIN)/python -m tests.celery.pretix
 
+### Other
+.PHONY: demo bench matrix containers audit sbom clean help
+
+demo: $(READY_FOR_DEMO) ## run the example shop from beginning to end, and print what happened
+	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.demo
+
 bench: $(READY) ## measure
 	$(BIN)/python -m benchmarks
 
-docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
-	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html
-
-reference: $(READY) ## generate the API, settings and signals pages from the source
-	$(BIN)/python -m tools.reference
-
-messages: $(READY) ## bring the translations up to date with the texts
-	$(BIN)/python -m tools.messages
+matrix: $(READY) ## test all supported versions for which there is an interpreter
+	$(BIN)/tox run --skip-missing-interpreters true
 
 containers: $(READY) ## lint the Dockerfile, the compose file and the manifests of the example
 	$(BIN)/tox run --quiet -e deploy
@@ -164,16 +191,6 @@ sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json
 	mkdir -p dist
 	$(BIN)/tox run --quiet -e sbom
 
-grants: $(READY) ## derive the privileges of database roles from the statements
-	$(BIN)/python tools/grants.py
-
-format: $(READY) ## put imports and layout in order
-	$(BIN)/ruff check --fix .
-	$(BIN)/ruff format .
-
-matrix: $(READY) ## test all supported versions for which there is an interpreter
-	$(BIN)/tox run --skip-missing-interpreters true
-
 clean: ## stop the development servers; remove all that was built, fetched or stored
 	-for version in 15 16 17 18 19; do \
 	    test ! -e .postgres/data-$$version.log || \
@@ -182,6 +199,10 @@ clean: ## stop the development servers; remove all that was built, fetched or st
 	rm -rf $(VENV) .postgres .tox build dist docs/_build
 	rm -rf .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
+
+help: ## show this list
+	@awk -F ':.*## ' '/^### / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	    /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # Without pip, which Debian keeps out of new environments; the pip of $(PYTHON) fills it.
 $(BIN)/python:

@@ -11,7 +11,10 @@ COSTLY = {"slow", "process"}
 # Before pytest evaluates -m.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    """Mark the tests of ``make test`` as ``quick``. With a database, that is one case each."""
+    """Mark the tests of ``make test`` as ``quick``.
+
+    With a database, that is the first case of each, and the cases that are marked as essential.
+    """
     seen = set()
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}
@@ -19,6 +22,11 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
             continue
         function = item.nodeid.partition("[")[0]
         has_database = "django_db" in marks or "django_db_setup" in item.fixturenames
-        if not (has_database and function in seen):
+        if not (has_database and function in seen) or _is_essential_case(item):
             item.add_marker("quick")
         seen.add(function)
+
+
+def _is_essential_case(item: pytest.Function) -> bool:
+    case = getattr(item, "callspec", None)
+    return case is not None and any(mark.name == "essential" for mark in case.marks)

@@ -11,6 +11,16 @@ from tests.releases.catalog import RELEASES, extract
 SEED = 1
 
 
+@pytest.mark.essential
+@pytest.mark.process
+@pytest.mark.timeout(600)
+def test_a_few_games_agree_with_the_model():
+    report = run_driver(seed=SEED, games=[17, 18])
+
+    assert [describe(case) for case in report["cases"]] == []
+    assert "attempt succeed" in report["events"]
+
+
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(600)

@@ -29,7 +29,10 @@ def block_jobs(connection, job, *, token=None, worker=factories.WORKER):
     return gates.block_jobs(connection, refusals, [token or job.fence_token], worker_id=worker)
 
 
-@pytest.mark.parametrize("ask", [gates.admit_by_limits, gates.admit_by_groups])
+@pytest.mark.parametrize(
+    "ask",
+    [gates.admit_by_limits, pytest.param(gates.admit_by_groups, marks=pytest.mark.essential)],
+)
 def test_a_stale_token_admits_no_job(connection, ask):
     job = factories.running_job()
 
