@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parent.parent
-LEFT_OUT = {"django_pgjobs", "_django_pgjobs_celery.py", "build", "dist", "htmlcov"}
+LEFT_OUT = {"django_pgjobs", "build", "dist", "htmlcov"}
 
 
 def stage(target: Path) -> None:

@@ -4,7 +4,7 @@
 
 FROM python:3.13-slim AS build
 WORKDIR /src
-COPY pyproject.toml README.md LICENSE _django_pgjobs_celery.py ./
+COPY pyproject.toml README.md LICENSE ./
 COPY django_pgjobs django_pgjobs
 RUN pip wheel --no-cache-dir --no-deps --wheel-dir /wheels .
 

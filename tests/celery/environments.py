@@ -16,11 +16,14 @@ def install(folder: Path) -> Path:
     """Return the Python that has a folder's requirements. Install them if they have changed."""
     home, wanted = ROOT / ".postgres" / f"celery-{folder.name}", folder / "requirements.txt"
     python, installed = home / "bin" / "python", home / wanted.name
+    pip = [python, "-m", "pip", "install", "--quiet", "--no-compile"]
     if not installed.exists() or installed.read_text() != wanted.read_text():
         venv.create(home, clear=True, with_pip=True)
-        pip = [python, "-m", "pip", "install", "--quiet", "--no-compile"]
         subprocess.run([*pip, "--requirement", wanted, "--editable", ROOT], check=True)
         installed.write_text(wanted.read_text())
+    else:
+        # The entry points may have changed, or be those of another checkout.
+        subprocess.run([*pip, "--no-deps", "--editable", ROOT], check=True)
     return python
 
 

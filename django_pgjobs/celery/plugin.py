@@ -1,8 +1,9 @@
 """A plugin of the ``celery`` command, which lets it accept ``pgjobs://`` as a broker URL.
 
 ``celery inspect``, ``status`` and ``call`` don't set up Django, so no other code of ours runs
-before they connect. This module is outside the package because Celery loads it before the
-project, which may not use the transport, or may have to monkey patch before Django is imported.
+before they connect. Celery loads plugins before the project, which may have to monkey patch before
+Django is imported. Importing our package would import Django, so the build installs this file as
+the top-level module ``_django_pgjobs_celery``.
 """
 
 from __future__ import annotations
