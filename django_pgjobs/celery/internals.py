@@ -6,7 +6,7 @@ import logging
 import sys
 from collections.abc import Callable
 from copy import copy
-from functools import partial
+from functools import cache, partial
 from inspect import isfunction, unwrap
 from pkgutil import resolve_name
 from typing import Any, Final
@@ -28,8 +28,8 @@ CLIENT_NAMES: Final = {
     "celery.result:AsyncResult": "_maybe_set_cache get wait state status",
     "celery.result:ResultSet": "join join_native",
     "celery:Celery": "_fixups",
-    "celery:Task": "_get_exec_options on_replace",
-    "kombu.transport.virtual:Channel": "_get _put _delete _inplace_augment_message",
+    "celery:Task": "_get_exec_options on_replace __trace__",
+    "kombu.transport.virtual:Channel": "_get _put _size _purge _delete _inplace_augment_message",
 }
 WORKER_NAMES: Final = CLIENT_NAMES | {
     "billiard.pool:ApplyResult": "_write_to",
@@ -102,20 +102,33 @@ def build_tracer(task: Any, hostname: str) -> Any:
     return trace.build_tracer(task.name, task, task.app.loader, hostname, app=task.app)
 
 
-def call_after_body(task: Any, callback: Callable[[], None]) -> bool:
-    """Make a task's tracer call back as soon as the body has ended. Return whether it will.
+def tracer_of(task: Any) -> Any:
+    """Return the tracer that Celery's worker has built for a task."""
+    return task.__trace__
+
+
+def call_after_body(tracer: Any, callback: Callable[[], None]) -> None:
+    """Make a tracer call back as soon as its task's body has ended, or warn that it can't.
 
     Celery sends no signal before it continues a chain. Wrapping ``task.run`` instead would mislead
     the add-ons that inspect it, and miss a custom ``__call__``.
     """
-    # Sentry wraps the tracer.
-    function = unwrap(task.__trace__)
+    # Sentry wraps the tracer. Another add-on may replace it, so each one is checked.
+    function = unwrap(tracer)
     if not isfunction(function) or "fun" not in (names := function.__code__.co_freevars):
-        return False
+        _warn_of_tracer()
+        return
     cell = (function.__closure__ or ())[names.index("fun")]
     if getattr(body := cell.cell_contents, "func", None) is not _run_body:
         cell.cell_contents = partial(_run_body, body, callback)
-    return True
+
+
+@cache
+def _warn_of_tracer() -> None:
+    logging.getLogger("django_pgjobs.worker").warning(
+        "The internals of Celery have changed, or an add-on has replaced its tracer, so a task "
+        "that returns in a transaction or without autocommit loses the rest of its chain."
+    )
 
 
 def _run_body(body: Any, callback: Callable[[], None], /, *args: Any, **kwargs: Any) -> Any:

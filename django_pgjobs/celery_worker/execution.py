@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
@@ -30,14 +29,6 @@ from ..worker.attempts import Attempt, context_of
 from ..worker.run.endings import classify
 
 _definition_of: Final = cache(definition_of)
-
-
-@cache
-def _warn_of_tracer() -> None:
-    logging.getLogger("django_pgjobs.worker").warning(
-        "The internals of Celery have changed, or an add-on has replaced its tracer, so a task "
-        "that returns in a transaction or without autocommit loses the rest of its chain."
-    )
 
 
 class Report(NamedTuple):
@@ -81,8 +72,7 @@ class Assignment(NamedTuple):
         try:
             if start(run).is_revoked:
                 return Report(None, None)
-            if not internals.call_after_body(run.task, note_return):
-                _warn_of_tracer()
+            internals.call_after_body(internals.tracer_of(run.task), note_return)
             with run.as_current():
                 result = self._call_tracer(args)
             run.error = cause = internals.error_in(result[1]) if result[0] else None

@@ -26,6 +26,7 @@ from kombu.utils.imports import symbol_by_name
 
 from ...definitions.attempts.context import JobContext, claimed_meta
 from .. import internals
+from ..bookkeeping import note_return
 from ..messages import read_call, task_id_of
 from ..runs import TaskRun, current_run, raise_reported, revocation
 
@@ -52,10 +53,14 @@ class Process:
 
     def tracer_of(self, task: Any) -> Any:
         """Return the tracer of a task."""
-        tracers = {} if self.tracers is None else self.tracers
-        if task not in tracers:
-            tracers[task] = internals.build_tracer(task, HOSTNAME)
-        return tracers[task]
+        if self.tracers is None:
+            # The next step of a chain belongs in the test's transaction.
+            return internals.build_tracer(task, HOSTNAME)
+        if task not in self.tracers:
+            tracer = internals.build_tracer(task, HOSTNAME)
+            internals.call_after_body(tracer, note_return)
+            self.tracers[task] = tracer
+        return self.tracers[task]
 
 
 process: Final = Process()

@@ -49,6 +49,19 @@ def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events
     assert not CompletedJob.objects.filter(job_name="shop.keep").exists()
 
 
+@pytest.mark.process
+@pytest.mark.slow
+def test_a_chain_continues_in_pgjobs_worker_too(processes, events):
+    test_worker.configure(processes, imports=[untidy.__name__], worker_concurrency=1)
+    states = ["without autocommit", "begun", "in a block"]
+    results = [(untidy.leave.si(state) | tasks.add.s(2)).delay() for state in states]
+
+    processes.worker("--queues=celery")
+    processes.wait_until_empty()
+
+    assert [result.result for result in results] == [3, 3, 3]
+
+
 @pytest.fixture
 def opened(tables):
     """Return the list of the connections that are opened during the test."""

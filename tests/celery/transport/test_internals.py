@@ -10,7 +10,7 @@ from collections import namedtuple
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 
-from django_pgjobs.celery import ResultBackend
+from django_pgjobs.celery import ResultBackend, internals
 from django_pgjobs.celery.internals import CLIENT, CLIENT_NAMES, WORKER
 from django_pgjobs.celery.moving.checks import list_problems
 from django_pgjobs.celery.running.lifecycle import CeleryExtension
@@ -82,3 +82,21 @@ def test_the_consumer_is_imported_only_when_a_sender_becomes_a_worker():
         subprocess.run([sys.executable, "-c", SENDER], env=environment, check=False).returncode
         == 0
     )
+
+
+def test_the_installed_tracer_reports_the_end_of_a_body_once(db):
+    tracer, calls = internals.build_tracer(app.tasks["shop.add"], "here"), []
+    for _ in range(2):
+        internals.call_after_body(tracer, lambda: calls.append(app.AsyncResult("a").ready()))
+
+    assert tracer("a", (1, 2), {}, {"id": "a"}).retval == 3
+    assert calls == [False]
+
+
+def test_another_tracer_causes_one_warning(caplog):
+    internals._warn_of_tracer.cache_clear()
+
+    for _ in range(2):
+        internals.call_after_body(lambda: None, print)
+
+    assert caplog.text.count("internals of Celery have changed") == 1
