@@ -53,6 +53,15 @@ class _Spacing(Limit):
         return DeclaredLimit(self.name, None, count, timedelta(seconds=float(count / rate)))
 
 
+class _Hook(TaskDefinition):
+    __slots__ = ()
+
+    @property
+    def parameters(self) -> tuple[str, ...]:
+        """What the hook takes from a task's job: nothing. Only a purge passes an argument."""
+        return ()
+
+
 def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
     """Register the jobs of these tasks. A name that is taken, or isn't a task's, is skipped."""
     names = [name for name in names if name == SETTLE or name in app.tasks]
@@ -122,7 +131,7 @@ def _settle_definition(app: Any) -> TaskDefinition:
         else:
             settle_purged(app, outline)
 
-    return TaskDefinition(
+    return _Hook(
         name=SETTLE, function=settle, queue=SETTLE_QUEUE, max_attempts=MAX_ATTEMPTS, pool=THREADS
     )
 
