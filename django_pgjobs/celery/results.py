@@ -9,6 +9,7 @@ A chord with a failed member is kept until it expires, so that a redrive can sti
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import timedelta
@@ -45,6 +46,9 @@ logger: Final = get_logger(__name__)
 
 #: A chord outlives a short ``result_expires``, because its members may wait in a paused queue.
 _CHORD_KEPT: Final = timedelta(days=7)
+
+#: An attribute of a chord's error: whether it only repeats the failure of a member.
+_IS_ECHO: Final = "is_echo_for_pgjobs"
 
 
 class _MemberFailed(Exception):
@@ -179,7 +183,9 @@ class ResultBackend(ResultStorage):
 
     def _fail(self, group_id: str, body: Any, error: ChordError) -> None:
         """Fail the body and what waits for it. Errbacks run here, so don't hold the lock."""
-        logger.error("Chord %r raised: %r", group_id, error, exc_info=error)
+        # The member has reported its own error, unless that is in its ``throws``.
+        level = logging.INFO if vars(error).pop(_IS_ECHO, False) else logging.ERROR
+        logger.log(level, "Chord %r raised: %r", group_id, error, exc_info=error)
         internals.fail_chord_body(self, _without_outer_errbacks(body), error)
         for task in _awaited_tasks(body):
             if self.get_state(task.id) == states.PENDING:
@@ -218,7 +224,9 @@ class ResultBackend(ResultStorage):
             if state in states.EXCEPTION_STATES:
                 value = self.exception_to_python(value)
             if state in states.PROPAGATE_STATES:
-                raise ChordError(f"Dependency {task_id} raised {value!r}") from value
+                error = ChordError(f"Dependency {task_id} raised {value!r}")
+                vars(error)[_IS_ECHO] = state == states.FAILURE
+                raise error from value
             values[task_id] = value
         return values
 

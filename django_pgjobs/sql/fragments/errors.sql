@@ -5,3 +5,6 @@ substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)
 
 -- expected(): the fingerprint of a dead job that is no incident, as in states.EXPECTED.
 'expected'
+
+-- death_columns(job): a row of the history, with when and of what it died.
+@kept_columns(@job), @job.fingerprint, @job.error_class, @job.error_message, @job.completed_at

@@ -2,11 +2,24 @@
 --
 -- since    timestamptz  only jobs that died after this time
 -- tenants  bigint[]     only these tenants; null for all
--- most     int          read only this many of the latest dead jobs
+-- most     int          count only this many dead jobs
 -- limit    int          maximum number of groups
+--
+-- Expected errors can fill the latest dead jobs. The others are then found by two ranges of fingerprints,
+-- which an index can serve, unlike an inequality.
 --
 -- Returns one row per group; see DeadJobs for the columns.
 -- Index   jobs_completed_unsuccessful, in every partition
+WITH recent AS NOT MATERIALIZED (
+    SELECT @death_columns(jobs_completed)
+    FROM jobs_completed
+    WHERE jobs_completed.status = 'dead'
+        AND jobs_completed.completed_at > %(since)s::timestamptz
+        AND @is_of_tenants(jobs_completed)
+),
+unread AS MATERIALIZED (
+    SELECT recent.id FROM recent ORDER BY recent.id DESC LIMIT 1 OFFSET %(most)s::integer
+)
 SELECT dead.fingerprint,
     dead.job_name,
     min(dead.error_class) AS error_class,
@@ -24,17 +37,16 @@ SELECT dead.fingerprint,
     ) AS is_redrivable,
     sum(count(*)) OVER () >= %(most)s::integer AS has_more
 FROM (
-    SELECT @kept_columns(jobs_completed),
-        jobs_completed.fingerprint,
-        jobs_completed.error_class,
-        jobs_completed.error_message,
-        jobs_completed.completed_at
-    FROM jobs_completed
-    WHERE jobs_completed.status = 'dead'
-        AND jobs_completed.fingerprint IS DISTINCT FROM @expected()
-        AND jobs_completed.completed_at > %(since)s::timestamptz
-        AND @is_of_tenants(jobs_completed)
-    ORDER BY jobs_completed.id DESC
+    SELECT @death_columns(latest)
+    FROM (SELECT @death_columns(recent) FROM recent ORDER BY recent.id DESC LIMIT %(most)s::integer) AS latest
+    WHERE latest.fingerprint IS DISTINCT FROM @expected()
+    UNION ALL
+    SELECT @death_columns(recent)
+    FROM recent
+    WHERE EXISTS (SELECT FROM unread)
+        AND (recent.fingerprint < @expected() OR recent.fingerprint > @expected())
+        -- The sum keeps the planner from walking the ids again.
+        AND recent.id + 0 <= (SELECT unread.id FROM unread)
     LIMIT %(most)s::integer
 ) AS dead
 GROUP BY dead.fingerprint,

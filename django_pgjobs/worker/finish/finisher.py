@@ -239,7 +239,7 @@ class Finisher(ServiceThread):
         self._measurements.note_endings(noted)
 
     def _report(self, attempt: Attempt, job: EndedJob) -> None:
-        self.deaths += job.status == JobStatus.DEAD
+        self.deaths += job.status == JobStatus.DEAD and not is_expected(attempt.outcome)
         if attempt.report is not None:
             self._note_progress()
             self._reports.submit(partial(attempt.report, job))
