@@ -93,10 +93,11 @@ class Erasure:
             locked, so they weren't cancelled. Erase again.
         declared: schedules that can't be deleted because they are declared in code.
         unreadable: jobs and schedules whose arguments couldn't be read for the search, as in
-            "job 7". Unless a file is lost, erase again from a process that has their key
-            and their Celery serializer.
+            "job 7". Unless a file is lost, erase again from a process that has their key.
         lost_files: for each argument file of those jobs that was deleted or changed, a message
             that names the job and the file. Restore the file or purge the job.
+        undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
+            Erase again from a process that has their serializer.
     """
 
     jobs: int = 0
@@ -107,6 +108,7 @@ class Erasure:
     declared: list[str] = field(default_factory=list)
     unreadable: list[str] = field(default_factory=list)
     lost_files: list[str] = field(default_factory=list)
+    undecoded: list[str] = field(default_factory=list)
 
 
 @on_all_shards
@@ -154,6 +156,7 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
     done.unreadable = sorted(search.unreadable)
     done.lost_files = sorted(search.lost_files)
+    done.undecoded = sorted(search.undecoded)
     return done
 
 

@@ -92,6 +92,7 @@ class Search:
     wider: Search | None = None
     unreadable: set[str] = field(default_factory=set)
     lost_files: set[str] = field(default_factory=set)
+    undecoded: set[str] = field(default_factory=set)
     _results_with_job: set[str] = field(default_factory=set)
 
     @cached_property
@@ -222,7 +223,7 @@ class Search:
             if self.tasks.is_in_message(message):
                 return True
             if isinstance(message.body, bytes):
-                self.unreadable.add(f"job {row.pk}")
+                self.undecoded.add(f"job {row.pk}")
         for problem in lost:
             self.unreadable.add(f"job {row.pk}")
             self.lost_files.add(f"Job {row.pk}: {problem}")

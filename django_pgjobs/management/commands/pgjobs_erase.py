@@ -111,8 +111,14 @@ class Command(ShardCommand):
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
             done = erase(shell_user(), *persons, reason=options["reason"])
         self.write(done, _lines_of(done), options)
-        if done == Erasure() and not self.is_interactive(options):
+        if done == Erasure(undecoded=done.undecoded) and not self.is_interactive(options):
             self.warn(_NOTHING)
+        if done.undecoded:
+            self.warn(
+                f"{len(done.undecoded)} Celery tasks, such as {done.undecoded[0]}, can't be "
+                "decoded and were searched only as raw text. Run this command again with their "
+                "serializer, or delete them with pgjobs_purge. --json lists them all."
+            )
         self._require_complete(done)
 
     def _require_complete(self, done: Erasure) -> None:
@@ -126,8 +132,7 @@ class Command(ShardCommand):
         if done.unreadable:
             raise CommandError(
                 f"{len(done.unreadable)} jobs and schedules, such as {done.unreadable[0]}, can't "
-                "be decrypted and were not searched. Run this command again with their key, "
-                "or with the serializer of a Celery task that can't be decoded."
+                "be decrypted and were not searched. Run this command again with their key."
             )
         if done.running:
             ids = ", ".join(map(str, done.running))

@@ -11,6 +11,7 @@ from uuid import uuid4
 
 import pytest
 from celery import chord, group
+from django.core.management import call_command
 from django.db import connection
 from kombu import serialization
 from kombu.utils import json
@@ -171,7 +172,7 @@ def erased(**person):
     person = operations.Person(**person)
     count, unmatched = erasure.count(person), erasure.find_unmatched([person])
     done = operations.erase(person)
-    assert (done.jobs, done.unreadable, not unmatched) == (count, [], count > 0)
+    assert (done.jobs, done.unreadable + done.undecoded, not unmatched) == (count, [], count > 0)
     return count
 
 
@@ -215,12 +216,17 @@ class TestFinding:
         assert erased(text="Zoë Li") == 1
         assert not (tmp_path / "made").exists()
 
-    def test_an_unknown_serializer_is_reported(self):
+    def test_an_unknown_serializer_is_reported(self, capsys):
         serialization.register("gone", lambda value: b"???", None, "application/x-gone", "binary")
         tasks.keep.apply_async(serializer="gone")
         serialization.unregister("gone")
+        job = ActiveJob.objects.get()
+        tasks.keep.delay("Malcolm")
 
-        assert len(operations.erase(operations.Person(text="Zoë Li")).unreadable) == 1
+        call_command("pgjobs_erase", "--text", "Malcolm", "--no-input")
+
+        assert f"job {job.pk}" in capsys.readouterr().err
+        assert tables_with("Malcolm") == []
 
 
 class TestResults:
