@@ -10,7 +10,7 @@ from django.db import connections, router, transaction
 from django.db.models import QuerySet
 
 from ... import operations
-from ...conf import first_shard, get_connection, get_settings
+from ...conf import first_shard, get_connection, get_settings, get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...shards import ask_each
@@ -67,13 +67,29 @@ def revoke(app: Any, task_ids: list[str], *, terminate: bool) -> None:
     may_roll_back = joins_transaction() and not is_in_test(connections[first_shard()])
     for task_id in sorted(set(task_ids) - running):
         # A task without a job would otherwise look pending until it is sent, which may be never.
-        if app.backend.get_state(task_id) not in {states.PENDING, states.RETRY}:
+        if not _is_waiting(app.backend, task_id):
             continue
         if terminate or not may_roll_back or _join_transaction(app.backend, task_id):
             app.backend.mark_as_revoked(task_id, reason="revoked")
         else:
-            # A worker stores the state after the commit.
             waiting.note_revoked(task_id)
+            _mark_on_commit(app.backend, task_id)
+
+
+def _is_waiting(backend: Any, task_id: str) -> bool:
+    return backend.get_state(task_id) in {states.PENDING, states.RETRY}
+
+
+def _mark_on_commit(backend: Any, task_id: str) -> None:
+    """Store a task as revoked when ``atomic()`` commits. Otherwise, a worker does so later."""
+
+    def mark() -> None:
+        if _is_waiting(backend, task_id):
+            backend.mark_as_revoked(task_id, reason="revoked")
+
+    connection, *others = filter(None, map(joined_connection, get_shards()))
+    if connection.in_atomic_block and not others:
+        connection.on_commit(mark, robust=True)
 
 
 def _join_transaction(backend: Any, task_id: str) -> bool:

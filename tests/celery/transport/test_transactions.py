@@ -92,6 +92,15 @@ class TestRevoking:
 
         assert result.state == ("REVOKED" if commits else "SUCCESS")
 
+    def test_another_backend_has_the_state_right_after_the_commit(self, app, monkeypatch):
+        monkeypatch.setattr(app, "_backend_cache", CacheBackend(app, backend="memory"))
+        unsent = tasks.add.s(1, 1).freeze()
+
+        with atomic(commits=True):
+            unsent.revoke()
+
+        assert unsent.state == "REVOKED"
+
     def test_terminating_does_not_wait_for_the_commit(self, app):
         with atomic():
             app.control.revoke("a", terminate=True)
