@@ -1,15 +1,19 @@
-"""Raise or warn where a caller would wait forever, for a task whose transaction is still open."""
+"""Raise or warn where a caller would wait forever, for a task whose transaction is still open.
+
+A caller also sees its own revokes, which some result backends learn of only after the commit.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from functools import cache, lru_cache, wraps
 from time import monotonic
 from typing import Any, Final
 
 from celery import states
+from celery.exceptions import TaskRevokedError
 from celery.result import AsyncResult, ResultSet
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
@@ -30,8 +34,9 @@ _REMEDY: Final = (
 _POLLING_READS: Final = 10
 _POLLING_SECONDS: Final = 1.0
 
-#: The tasks that were sent without autocommit, or whose revocation a worker has yet to store.
+#: The tasks that were sent, and those that were revoked, without autocommit.
 _awaiting_commit: Final = UncommittedKeys("pgjobs_uncommitted_tasks")
+_revoked: Final = UncommittedKeys("pgjobs_uncommitted_revokes")
 
 
 class _Uncommitted(str):
@@ -41,6 +46,12 @@ class _Uncommitted(str):
 
     def __call__(self) -> None:
         """Do nothing."""
+
+
+class _Revoked(_Uncommitted):
+    """The same for a revoked task."""
+
+    __slots__ = ()
 
 
 def note_sent(alias: str, task_id: str) -> None:
@@ -59,7 +70,18 @@ def note_sent(alias: str, task_id: str) -> None:
 def note_revoked(task_id: str) -> None:
     """Remember a task that stays pending until the transaction that has revoked it commits."""
     for connection in _list_joined():
-        _awaiting_commit.add(connection, [task_id])
+        if connection.in_atomic_block:
+            connection.on_commit(_Revoked(task_id))
+        else:
+            _revoked.add(connection, [task_id])
+
+
+def _has_revoked(ids: Collection[str]) -> bool:
+    return any(
+        any(type(one[1]) is _Revoked and one[1] in ids for one in connection.run_on_commit)
+        or _revoked.has_any(connection, ids)
+        for connection in _list_joined()
+    )
 
 
 def _list_joined() -> Iterator[BaseDatabaseWrapper]:
@@ -95,14 +117,37 @@ def _list_ids(result: Any) -> Iterator[str]:
 def _guarded(wait: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(wait)
     def guarded(self: Any, *args: Any, **kwargs: Any) -> Any:
+        if isinstance(self, AsyncResult) and _has_revoked([self.id]):
+            return _get_revoked(*args, **kwargs)
         if _awaits_commit(self) and not self.ready():
             raise TransactionManagementError(
-                "The task was sent or revoked in the open transaction, which workers can't see, "
-                f"so get() would wait forever. {_REMEDY}"
+                "The task starts when the open transaction commits, so get() would wait forever. "
+                + _REMEDY
             )
         return wait(self, *args, **kwargs)
 
     return guarded
+
+
+def _get_revoked(timeout: Any = None, propagate: bool = True, *_: Any, **__: Any) -> Any:
+    error = TaskRevokedError("revoked")
+    if propagate:
+        raise error
+    return error
+
+
+def _unless_revoked(join_native: Callable[..., Any]) -> Callable[..., Any]:
+    """Ask each member instead of the backend, if that doesn't know of a revoke yet."""
+
+    @wraps(join_native)
+    def join(self: Any, *args: Any, **kwargs: Any) -> Any:
+        if joins_transaction() and _has_revoked(set(_list_ids(self))):
+            # join() refuses this callback.
+            kwargs.pop("on_message", None)
+            return self.join(*args, **kwargs)
+        return join_native(self, *args, **kwargs)
+
+    return join
 
 
 @dataclass(slots=True)
@@ -137,6 +182,8 @@ def _note_poll(result: Any) -> None:
 def _watched(state: property) -> property:
     def watched(self: Any) -> Any:
         found = state.__get__(self)
+        if found not in states.READY_STATES and _has_revoked([self.id]):
+            return states.REVOKED
         if found == states.PENDING and joins_transaction():
             _note_poll(self)
         return found
@@ -150,4 +197,4 @@ def guard_results() -> None:
     AsyncResult.get = AsyncResult.wait = _guarded(AsyncResult.get)
     AsyncResult.state = AsyncResult.status = _watched(AsyncResult.state)
     ResultSet.join = _guarded(ResultSet.join)
-    ResultSet.join_native = _guarded(ResultSet.join_native)
+    ResultSet.join_native = _guarded(_unless_revoked(ResultSet.join_native))

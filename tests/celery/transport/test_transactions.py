@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from celery import group
 from celery.backends.cache import CacheBackend
+from celery.exceptions import TaskRevokedError
 from django import db
 from django.db import transaction
 
@@ -79,15 +80,18 @@ class TestRevoking:
         assert app.AsyncResult("a").state == "STARTED"
 
     @pytest.mark.parametrize("commits", [False, True])
-    def test_another_backend_learns_of_it_from_a_worker(self, app, monkeypatch, commits):
+    @pytest.mark.parametrize("block", [atomic, manual])
+    def test_with_another_backend_the_caller_sees_it_first(self, app, monkeypatch, block, commits):
         monkeypatch.setattr(app, "_backend_cache", CacheBackend(app, backend="memory"))
         declare_hooks(db.connection, registry.hooks(queue="default", max_attempts=1))
         result = tasks.add.delay(1, 1)
 
-        with atomic(commits=commits):
+        with block(commits=commits):
             result.revoke()
-            with pytest.raises(transaction.TransactionManagementError):
+            with pytest.raises(TaskRevokedError):
                 result.get(timeout=1)
+            (error,) = app.ResultSet([result]).get(timeout=1, propagate=False)
+            assert (result.state, type(error)) == ("REVOKED", TaskRevokedError)
         run_jobs()
 
         assert result.state == ("REVOKED" if commits else "SUCCESS")
@@ -97,6 +101,9 @@ class TestRevoking:
         unsent = tasks.add.s(1, 1).freeze()
 
         with atomic(commits=True):
+            with atomic():
+                unsent.revoke()
+            assert unsent.state == "PENDING"
             unsent.revoke()
 
         assert unsent.state == "REVOKED"
