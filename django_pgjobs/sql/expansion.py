@@ -13,6 +13,7 @@ textual, so the planner sees the same statement as if it had been written out.
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import cache
 from importlib.resources import files
 from typing import Final, NamedTuple
@@ -43,12 +44,21 @@ class Fragment(NamedTuple):
 @cache
 def fragments() -> dict[str, Fragment]:
     """Return all fragments by name."""
+    folder = files("django_pgjobs.sql").joinpath(FOLDER)
+    return parse_fragments(
+        file.read_text(encoding="utf-8") for file in folder.iterdir() if file.name.endswith(".sql")
+    )
+
+
+def parse_fragments(sources: Iterable[str]) -> dict[str, Fragment]:
+    """Return the fragments in the texts of some files, by name."""
     found: dict[str, Fragment] = {}
-    for file in files("django_pgjobs.sql").joinpath(FOLDER).iterdir():
-        if file.name.endswith(".sql"):
-            for block in file.read_text(encoding="utf-8").split("\n\n"):
-                if signature := _SIGNATURE.match(block):
-                    found[signature[1]] = Fragment(re.findall(r"\w+", signature[2]), block)
+    for block in (block for source in sources for block in source.split("\n\n")):
+        if signature := _SIGNATURE.match(block):
+            name, parameters = signature.groups()
+            if name in found:
+                raise ValueError(f"Two SQL fragments are named {name!r}. Rename one of them.")
+            found[name] = Fragment(re.findall(r"\w+", parameters), block)
     return found
 
 

@@ -12,7 +12,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs.gate_names import PREFIXES
-from django_pgjobs.sql.expansion import expand, fragments
+from django_pgjobs.sql.expansion import expand, fragments, parse_fragments
 from tools.postgres_binaries import find_binaries
 
 from .statements import FILES, PACKAGE, is_comment
@@ -34,6 +34,11 @@ def test_an_argument_can_have_commas_quotes_and_fragments():
 def test_a_mistake_is_an_error(source):
     with pytest.raises((KeyError, ValueError)):
         expand(source)
+
+
+def test_two_fragments_cannot_have_one_name():
+    with pytest.raises(ValueError, match="twin"):
+        parse_fragments(["-- twin(): one.\n1", "-- twin(job): another.\n2"])
 
 
 def test_each_fragment_is_defined_once_and_used():
