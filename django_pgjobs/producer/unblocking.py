@@ -60,6 +60,7 @@ def cancel_superseded(
     jobs = hand_over_dependents(connection, among)
     ids = [job.id for job in jobs]
     names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
+    # read_awaited.sql finds the successor in this text.
     reasons = [f"Superseded by {name}." for name in names]
     cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids) if ids else []
     return cancelled, [gate for job in jobs for gate in job.gates]

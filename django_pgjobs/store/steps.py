@@ -35,6 +35,15 @@ class Step:
     is_stored: bool = False
 
     @property
+    def given_id(self) -> int | None:
+        """The id that the handler waits for, even if the wait has followed a successor."""
+        return int(self.message) if self.kind == "job" and self.message else self.awaited_id
+
+    def follow(self, successor_id: int) -> None:
+        """Wait for the job that has superseded the awaited one. ``message`` keeps the given id."""
+        self.message, self.awaited_id = str(self.given_id), successor_id
+
+    @property
     def size(self) -> int:
         """The bytes that its values take."""
         return len((self.error or self.result or "").encode())
@@ -66,6 +75,7 @@ class Awaited:
     has_lost_results: bool = False
     size: int = 0
     outcomes: str | None = None
+    successor_id: int | None = None
     is_circular: bool = False
 
 
@@ -129,6 +139,7 @@ def begin_wait(
         "until": timeout if isinstance(timeout, datetime) else None,
         "topics": step.topics and json.dumps(step.topics),
         "awaited_id": step.awaited_id,
+        "message": step.message,
         "is_watched": is_watched,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)

@@ -344,9 +344,9 @@ class Journal(Records):
                 f"Job {self.job_id} has recorded {name!r} as a {step.kind!r} step, but the code "
                 f"now uses it as a {kind!r} step. Give the new step another name."
             )
-        if step.awaited_id != awaited_id:
+        if step.given_id != awaited_id:
             raise StepError(
-                f"Step {name!r} began to wait for {kind} {step.awaited_id}, but now got "
+                f"Step {name!r} began to wait for {kind} {step.given_id}, but now got "
                 f"{awaited_id}. Enqueue in a step that returns the id, so that it happens once."
             )
         return step

@@ -104,7 +104,7 @@ class BaseJobContext:
 
         Enqueue that job in a step that returns its id. Returns its status and result, or None
         after the timeout. A job on another shard is checked once a minute, and counts as
-        unfinished while that shard is down.
+        unfinished while that shard is down. If it is superseded, the new job takes its place.
 
         Raises:
             StepError: The job doesn't exist, has been deleted, or is in this job's group.

@@ -51,7 +51,7 @@ _RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
 #: The maintenance process sees only its own shard, so the waiting job has to check for itself.
 _POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
 
-#: During a deploy, a message can arrive before the code that waits for it. So a wait with ``on``
+#: During a deploy, a message can arrive before the code that waits for it. So ``receive``
 #: looks at an unread message again after this time, and then whenever its age has doubled.
 _REVIEW_UNREAD_AFTER: Final = timedelta(seconds=10)
 
@@ -122,7 +122,7 @@ def wait_for(
             _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
         shard, outcomes = _read_outcomes(journal, step, awaited_id)
         is_here = shard == journal.connection.alias
-        if outcomes is None or not step.is_stored:
+        if outcomes is None or not step.is_stored or step.awaited_id != awaited_id:
             wait = _begin(journal, step, timeout, is_watched=is_here)
             if outcomes is None:
                 at_most = LONGEST_DURATION if is_here else _POLL_OTHER_SHARD_EVERY
@@ -196,7 +196,8 @@ def _wait_for_senders(journal: Journal, step: Step) -> None:
 def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str | None, str | None]:
     """Return the shard of what a step waits for, and its encoded outcomes if it has finished.
 
-    Both are None while it may be on an unreachable shard, so the wait goes on.
+    Both are None while it may be on an unreachable shard, so the wait goes on. A step that waits
+    for a superseded job is changed to wait for its successor.
     """
 
     def read() -> tuple[str, Awaited] | None:
@@ -219,6 +220,9 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
     if found is None:
         _refuse(step, f"it doesn't exist, was purged, or is past its retention. {_ENQUEUE_AGAIN}")
     alias, awaited = found
+    if awaited.successor_id:
+        step.follow(awaited.successor_id)
+        return _read_outcomes(journal, step, awaited.successor_id)
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
     if awaited.has_lost_results:

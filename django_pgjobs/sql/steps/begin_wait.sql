@@ -9,10 +9,11 @@
 -- until        timestamptz
 -- topics       jsonb     the names of the messages that it waits for; null for its own name
 -- awaited_id   bigint    the job or batch, or null
+-- message      text      see store.steps.Step.follow
 -- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
 --
 -- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
--- the lease is lost. With topics, `unread_for` is the age of the newest unread message of any name.
+-- the lease is lost. For a receive, `unread_for` is the age of the newest unread message of any name.
 -- Locks   the rows of job_cursors and pgjobs_steps, and those of new messages, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
@@ -27,7 +28,7 @@ WITH job AS MATERIALIZED (
 owned AS (@own_cursor()),
 saved AS (
     INSERT INTO pgjobs_steps AS step (
-        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics
+        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics, message
     )
     SELECT job.id,
         job.tenant_id,
@@ -42,12 +43,15 @@ saved AS (
         END,
         %(awaited_id)s::bigint,
         %(is_watched)s::boolean,
-        %(topics)s::jsonb
+        %(topics)s::jsonb,
+        %(message)s::text
     FROM job, owned
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,
         finished_at = NULL,
         topics = excluded.topics,
+        awaited_id = excluded.awaited_id,
+        message = coalesce(step.message, excluded.message),
         is_watched = excluded.is_watched
     WHERE step.result IS NULL
     RETURNING step.deadline, step.kind, step.name, step.topics, step.message
@@ -79,7 +83,7 @@ SELECT saved.deadline - statement_timestamp() AS time_left,
     (
         SELECT statement_timestamp() - max(message.sent_at)
         FROM pgjobs_messages AS message
-        WHERE saved.topics IS NOT NULL
+        WHERE saved.kind = 'receive'
             AND message.job_id = %(job_id)s::bigint
             AND message.name NOT IN (@read_messages(%(job_id)s::bigint))
     ) AS unread_for

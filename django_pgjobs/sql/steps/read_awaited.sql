@@ -9,11 +9,22 @@
 -- Returns one row. `is_known`: the job or batch exists. `has_lost_results`: one was erased, or deleted without being
 -- saved. `size`: of the outcomes. `outcomes`: a JSON array of [id, name, status, result, error]; null if unfinished or
 -- too large. They are measured one by one, because building the array takes several times their size in memory.
+-- `successor_id`: the job that has superseded the awaited job. If that is unknown, its result counts as lost.
 -- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
 WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
+finished AS MATERIALIZED (
+    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload, job.fingerprint
+    FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
+),
+-- Only the reason from cancel_superseded names the job that took over. The record of the key moves on, and expires.
+superseded AS MATERIALIZED (
+    SELECT substring(job.error_message, '[0-9]{1,19}')::bigint AS successor_id
+    FROM finished AS job
+    WHERE %(kind)s::text = 'job' AND @is_unneeded(job) AND starts_with(job.error_message, 'Superseded by ')
+),
 found AS MATERIALIZED (
     SELECT @reported_columns(job), %(kind)s::text = 'job' OR NOT @is_unneeded(job) AS is_reported
-    FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
+    FROM finished AS job
     UNION ALL
     @member_outcomes((SELECT batch.id FROM batch))
 ),
@@ -29,6 +40,7 @@ measured AS MATERIALIZED (
 )
 SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (SELECT FROM ended) AS is_known,
     EXISTS (SELECT FROM ended WHERE ended.is_lost)
+        OR EXISTS (SELECT FROM superseded WHERE superseded.successor_id IS NULL)
         OR EXISTS (TABLE singles EXCEPT SELECT found.id FROM found EXCEPT SELECT unfinished.id FROM unfinished) AS has_lost_results,
     measured.size,
     CASE WHEN measured.size <= %(max_bytes)s::bigint AND NOT EXISTS (SELECT FROM unfinished) THEN (
@@ -40,5 +52,6 @@ SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (
             '[]'
         )::text
         FROM ended
-    ) END AS outcomes
+    ) END AS outcomes,
+    (SELECT max(superseded.successor_id) FROM superseded) AS successor_id
 FROM measured

@@ -7,7 +7,7 @@
 -- snapshot, and sees them. A message whose job was purged before the commit is deleted.
 --
 -- Returns `job_id`, `name` and `is_awaited` (pass it to resume_jobs) of each message that was examined.
--- Locks   pgjobs_messages rows, SKIP LOCKED, until commit.
+-- Locks   pgjobs_messages and jobs_active rows, SKIP LOCKED, until commit.
 -- Index   pgjobs_messages_new, jobs_active_pkey, pgjobs_steps_pkey
 WITH found AS MATERIALIZED (
     SELECT message.ctid,
@@ -21,13 +21,36 @@ WITH found AS MATERIALIZED (
             )
             FROM jobs_active AS job
             WHERE job.id = message.job_id
-        ) AS is_awaited
+        ) AS is_awaited,
+        (
+            SELECT true
+            FROM jobs_active AS job
+            JOIN pgjobs_steps AS step ON @is_current_wait(step, job) AND step.kind = 'receive'
+            WHERE job.id = message.job_id AND message.name NOT IN (@read_messages(message.job_id))
+            LIMIT 1
+        ) AS is_receiving,
+        message.sent_at
     FROM pgjobs_messages AS message
     WHERE message.is_new
         AND (SELECT job.status FROM jobs_active AS job WHERE job.id = message.job_id) IS DISTINCT FROM 'running'
     ORDER BY message.job_id
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
+),
+-- A wait without topics isn't resumed by other names. But a deploy may have given it topics, so its job is replayed soon.
+unexpected AS MATERIALIZED (
+    SELECT found.ctid, found.sent_at, @try_lock_if(found.job_id, @is_waiting(jobs_active)) AS locked_id
+    FROM found
+    WHERE found.is_receiving AND NOT found.is_awaited
+),
+hastened AS (
+    UPDATE jobs_active
+    SET scheduled_at = least(
+        jobs_active.scheduled_at,
+        (SELECT min(unexpected.sent_at) FROM unexpected WHERE unexpected.locked_id = jobs_active.id) + interval '10 seconds'
+    )
+    WHERE jobs_active.id = ANY (ARRAY(SELECT unexpected.locked_id FROM unexpected))
+        AND jobs_active.status = 'retryable'
 ),
 orphans AS MATERIALIZED (
     SELECT found.ctid
@@ -45,6 +68,8 @@ reviewed AS (
     WHERE pgjobs_messages.ctid = ANY (
             ARRAY(
                 SELECT found.ctid FROM found WHERE found.is_awaited IS NOT TRUE
+                EXCEPT
+                SELECT unexpected.ctid FROM unexpected WHERE unexpected.locked_id IS NULL
                 EXCEPT
                 SELECT orphans.ctid FROM orphans
             )
