@@ -58,6 +58,6 @@ def _add_callback(
     # An insert would wait, out of key order, for a transaction that is replacing the duplicate.
     elif job.shared_key and not job.new_batch_id and (found := find_unfinished(connection, [job])):
         check_members(connection, [(found[0].id, job)])
-        record_needs(connection, [(found[0].id, job)])
+        record_needs(connection, [(found[0].id, job.meta)])
     else:
         enqueue_one(job)

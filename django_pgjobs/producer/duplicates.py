@@ -10,16 +10,21 @@ from ..store.keys import Duplicate
 
 def yields_to(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the started duplicates because of which a request changes nothing."""
+    return [] if if_started(job) == "enqueue" or unstarted(duplicates) else started(duplicates)
+
+
+def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether a request outdates older arguments. ``if_started`` may protect their jobs."""
     if if_started(job) == "enqueue":
-        return []
+        return True
     if waiting(duplicates):
-        return [other for other in under_way(duplicates) if not other.is_superseded]
-    return started(duplicates)
+        return all(other.is_superseded for other in under_way(duplicates))
+    return not started(duplicates)
 
 
 def adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
     """Return whether the job is inserted in spite of its duplicates."""
-    return not waiting(duplicates) and not yields_to(job, duplicates)
+    return not waiting(duplicates) and supersedes(job, duplicates)
 
 
 def takes_free_key(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
@@ -34,8 +39,8 @@ def are_relevant(duplicates: Sequence[Duplicate]) -> bool:
 
 def to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the duplicates that get new arguments, and those that are superseded at once."""
-    if yields_to(job, duplicates):
-        return []
+    if not supersedes(job, duplicates):
+        return unstarted(duplicates)
     outdated = {"started", "expired"} if adds(job, duplicates) else {"started"}
     return unstarted(duplicates) + [other for other in duplicates if other.state in outdated]
 

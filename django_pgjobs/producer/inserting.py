@@ -59,7 +59,7 @@ def rely_on_existing(
 ) -> None:
     """Keep the jobs that stand in for new ones from being cancelled with their workflows."""
     pairs = zip(enqueued, jobs, strict=True)
-    if found := [(one.id, job) for one, job in pairs if not one.created and one.id]:
+    if found := [(one.id, job.meta) for one, job in pairs if not one.created and one.id]:
         record_needs(connection, found)
 
 

@@ -53,6 +53,7 @@ from .duplicates import (
     holders,
     if_started,
     started,
+    supersedes,
     takes_free_key,
     to_change,
     under_way,
@@ -199,7 +200,7 @@ def _attempt(
         if _states(search.find(replacing), own) != _states(duplicates, own):
             raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
-        if latest := [i for i in taken if i not in free and found[i].outcome != "found"]:
+        if latest := [i for i in taken if i not in free and supersedes(jobs[i], taken[i])]:
             with giving_way(connection) if len(jobs) > 1 else nullcontext():
                 _record(connection, [_latest(jobs[i], found[i], taken[i]) for i in latest])
     return [found[index] for index in range(len(jobs))]
@@ -299,8 +300,9 @@ def _resolve(
             continue
         changes |= {other.id: job for other in unstarted(some)}
         outdated += [other for other in to_change(job, some) if other.id not in changes]
-        running += [other.id for other in some if other.state == "running"]
-        if replaced := waiting(some):
+        running += [one.id for one in some if one.state == "running" and supersedes(job, some)]
+        if not adds(job, some):
+            replaced = waiting(some) or unstarted(some)
             found[index] = handle_of(replaced[0].id, job, "replaced")
         else:
             is_held = any(other.state in {"running", "following"} for other in holders(some))

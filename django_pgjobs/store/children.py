@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Sequence
 from datetime import timedelta
 
 from .connections.arrays import bigints
-from .enqueue import NewJob
 from .execute import Executor, JobId, execute, fetch_values, run
 from .keys import redrivable_for
 
@@ -24,11 +23,11 @@ def request_cancellation(
     execute(connection, "children/request_cancellation", params)
 
 
-def record_needs(connection: Executor, found: Sequence[tuple[JobId, NewJob]]) -> None:
-    """Record that existing jobs stand in for new ones. See sql/children/record_needs.sql."""
+def record_needs(connection: Executor, found: Sequence[tuple[JobId, str | None]]) -> None:
+    """Record jobs that stand in for new ones with a meta. See sql/children/record_needs.sql."""
     params = {
         "ids": bigints(job_id for job_id, _ in found),
-        "metas": [job.meta for _, job in found],
+        "metas": [meta for _, meta in found],
         "period": redrivable_for(),
     }
     execute(connection, "children/record_needs", params)

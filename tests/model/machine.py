@@ -121,8 +121,6 @@ class QueueMachine(RuleBasedStateMachine):
         room = 3 if len(waiting) < 4 else 1
         is_delayed = any(job.due_at > model.now for job in model.unfinished())
         finished = self.named("completed", "dead", "cancelled")
-        # No attempt outlasts the whole retention period of the job that superseded it.
-        is_outdated = any(model.successor(model.jobs[name]) for name in self.game.endings)
         return {
             "enqueue": 8 * room,
             "enqueue_many": has("bulk inserts") and 3 * room,
@@ -134,7 +132,7 @@ class QueueMachine(RuleBasedStateMachine):
             "finish": self.game.endings and 8,
             "force_stop": self.game.endings and 1,
             "advance": 8 if is_delayed else model.jobs and 2,
-            "apply_retention": has("deletion") and finished and not is_outdated and 5,
+            "apply_retention": has("deletion") and finished and 5,
             "redrive": self.named("dead", "cancelled") and 11,
             "cancel": model.jobs and 4,
             "reschedule": waiting and 3,

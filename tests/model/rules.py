@@ -143,14 +143,16 @@ class Queue:
         # A job can't take the place of one that it waits for.
         heirs = [job for job in unstarted if not self.waits_for(job, started)]
         current = [job for job in started if not (self.successor(job) or job.has_erased_successor)]
-        if current if heirs else started:
+        is_protected = new.if_started in {"skip", "raise"} and (current if heirs else started)
+        if is_protected and not unstarted:
             if new.if_started == "raise":
                 raise Refused("JobAlreadyStarted")
-            if new.if_started == "skip":
-                return "found", current if heirs else started
+            return "found", started
         # Duplicates that were written side by side, with different parents, all have to run.
         for job in unstarted:
             self.give_arguments(job, new)
+        if is_protected:
+            return "replaced", heirs or unstarted
         if heirs:
             self.supersede(*dict.fromkeys(heirs + unstarted))
             return "replaced", heirs

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from datetime import timedelta
 
 import pytest
@@ -9,12 +10,16 @@ from django.db import connection
 
 from django_pgjobs import JobContext, enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.cron.declared_schedules import synchronize
+from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults
-from django_pgjobs.exceptions import JobAlreadyStarted
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
-from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
+from django_pgjobs.models.internal import BatchOutcome
+from django_pgjobs.store.gates.dependencies import keep_members, keep_parents
+from django_pgjobs.store.keys import prune_keys
 from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.testing.worker import InlineWorker
 from tests import factories
 from tests.app.jobs import noop
 
@@ -110,17 +115,18 @@ class TestSeveralHolders:
         assert paid == [3100]
         assert operations.redrive(second).conflicting == [second.id]
 
-    def test_if_started_applies_beside_a_waiting_holder(self, deploy, paid):
+    @pytest.mark.parametrize("if_started", ["raise", "skip"])
+    @pytest.mark.parametrize("follows", [False, True])
+    def test_if_started_protects_only_the_started_holder(self, deploy, paid, if_started, follows):
         pay = deploy()
         first = pay.enqueue(FAILS)
         run_jobs(raise_errors=False)
-        approved(pay, 60).enqueue(3000)
+        second = (pay.using(after=first) if follows else approved(pay, 60)).enqueue(3000)
 
-        assert pay.using(replace=True, if_started="skip").enqueue(3100).id == first.id
-        with pytest.raises(JobAlreadyStarted):
-            pay.using(replace=True, if_started="raise").enqueue(3100)
+        corrected = pay.using(replace=True, if_started=if_started).enqueue(3100)
+        assert (corrected.id, corrected.outcome) == (second.id, "replaced")
         run_all()
-        assert paid == [3000, FAILS]
+        assert sorted(paid) == [FAILS, 3100]
 
     def test_a_job_does_not_take_the_place_of_one_that_it_waits_for(self, deploy, paid):
         pay = deploy()
@@ -139,6 +145,63 @@ def through_sql(pay):
             "SELECT pgjobs_enqueue(%s, %s::jsonb, idempotency_key => 'employee=7')",
             [pay.name, '{"amount": 2}'],
         )
+
+
+@pytest.mark.parametrize("deletion", ["purge", "partition"])
+@pytest.mark.parametrize("case", ["job", "batch", "same batch", "debounce"])
+def test_the_outcome_of_a_deleted_successor_is_handed_over(declare, deploy, case, deletion):
+    @declare
+    def summary(context: JobContext) -> list:
+        return [[parent.id, parent.status] for parent in context.parents]
+
+    pay = deploy(debounce=1) if case == "debounce" else deploy()
+    parent = enqueue_batch([pay.prepare(FAILS)]) if "batch" in case else pay.enqueue(FAILS)
+    job = summary.using(after_ended=parent).enqueue()
+    fallback = noop.using(after_failed=parent).enqueue()
+    advance(1)
+    with closing(InlineWorker(get_settings(), registry)) as worker:
+        worker.maintain()
+        failure = worker.execute(worker.claim())
+        advance(5)
+        if case == "debounce":
+            worker.finish(failure)
+        options = {"batch": parent} if case == "same batch" else {}
+        new = pay.using(replace=case != "debounce", delay=0, **options).enqueue(3100)
+        run_jobs()
+        if deletion == "purge":
+            assert operations.purge(new).purged
+        else:
+            keep_parents(connection, starts_at=None, ends_at=factories.server_now())
+            keep_members(connection, starts_at=None, ends_at=factories.server_now())
+            CompletedJob.objects.all().delete()
+        prune_keys(connection, limit=10)
+        if case != "debounce":
+            worker.finish(failure)
+    run_all()
+
+    assert (job.result, fallback.status) == ([[new.id, "completed"]], "cancelled")
+    prune_keys(connection, limit=10)
+    assert not BatchOutcome.objects.filter(batch_id__lt=0).exists()
+
+
+@pytest.mark.parametrize("way", ["schedule", "sql"])
+def test_a_child_that_stands_in_for_another_job_is_not_cancelled_with_its_workflow(
+    declare, deploy, way
+):
+    @declare
+    def workflow(context: JobContext) -> int:
+        return context.step("start", lambda: child.using(delay="1d").enqueue(*arguments).id)
+
+    scheduled, pay = declare(name="report", unique_by=[], cron="@hourly")(report), deploy()
+    child, arguments = (pay, [1]) if way == "sql" else (scheduled, [])
+    job = workflow.enqueue()
+    run_jobs()
+    synchronize(registry)
+    CronSchedule.objects.exclude(job_name="report").delete()
+    through_sql(pay) if way == "sql" else fire()
+    job.cancel(children=True)
+
+    assert get_job(job.result).status == "scheduled"
 
 
 class TestExpiredHolder:

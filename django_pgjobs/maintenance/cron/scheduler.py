@@ -18,6 +18,7 @@ from ...exceptions import InvalidSchedule
 from ...producer.former_names import all_aliases
 from ...schedule_policies import Overlap
 from ...store.administer import limit_lock_wait
+from ...store.children import record_needs
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
 from ...store.schedules import (
@@ -113,6 +114,8 @@ class Scheduler:
             for firing in self._firings(schedule, decision)
         ]
         firings, held, holders = _split_unique(connection, firings, self.registry)
+        if holders:
+            record_needs(connection, [(one, None) for one in holders.values()])
         fired = fire_slots(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)

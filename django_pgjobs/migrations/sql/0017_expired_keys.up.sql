@@ -1,4 +1,5 @@
 -- 0017_expired_keys: pgjobs_enqueue takes the key of an expired job instead of returning that job.
+-- A child of a workflow that it does return is spared by cancel(children=True), as in record_needs.sql.
 
 CREATE OR REPLACE FUNCTION pgjobs_enqueue(
     job_name         text,
@@ -69,6 +70,21 @@ BEGIN
             AND job.job_name = pgjobs_enqueue.job_name
             AND job.idempotency_key = pgjobs_enqueue.idempotency_key;
         IF job_id IS NOT NULL THEN
+            BEGIN
+                INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
+                SELECT tenant, need.name, '{}#' || gen_random_uuid(), job.id,
+                    statement_timestamp(), statement_timestamp() + interval '1 year'
+                FROM jobs_active AS job
+                CROSS JOIN jsonb_array_elements_text(job.meta -> 'workflows') AS workflow (id)
+                CROSS JOIN concat('pgjobs: needed ', job.id, '/', workflow.id) AS need (name)
+                WHERE job.id = job_id
+                    AND NOT EXISTS (
+                        SELECT FROM job_keys AS kept
+                        WHERE kept.tenant_id = tenant AND kept.job_name = need.name AND starts_with(kept.idempotency_key, '{}#')
+                    );
+            EXCEPTION WHEN insufficient_privilege THEN
+                NULL;
+            END;
             RETURN job_id;
         END IF;
         -- Its holder has expired or just finished: the key is free.

@@ -16,14 +16,16 @@ WITH unfinished AS MATERIALIZED (
         job.tenant_id,
         job.batch_id,
         job.job_name,
-        job.group_key
+        job.group_key,
+        job.key_gate
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.tenant_id,
             jobs_active.batch_id,
             jobs_active.job_name,
-            jobs_active.group_key
+            jobs_active.group_key,
+            jobs_active.meta ->> 'key_gate' AS key_gate
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
@@ -33,10 +35,10 @@ WITH unfinished AS MATERIALIZED (
     ) AS job
 ),
 finished AS MATERIALIZED (
-    SELECT @outcome_columns(job)
+    SELECT @outcome_columns(job), job.key_gate
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
-        SELECT @outcome_columns(jobs_completed)
+        SELECT @outcome_columns(jobs_completed), jobs_completed.meta ->> 'key_gate' AS key_gate
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
             AND @is_in_lifetimes(jobs_completed.completed_at)
@@ -108,6 +110,18 @@ outcomes AS (
     FROM purged
     JOIN readers ON readers.id = purged.batch_id
     ON CONFLICT (batch_id, job_id) DO NOTHING
+),
+-- A superseded job is running or at its gate, unless it is debounced: then it shares the key of its successor.
+successors AS (
+    @keep_successors(purged, ARRAY(
+        SELECT running.id FROM jobs_active AS running WHERE @is_running(running)
+        UNION ALL
+        SELECT held.id FROM jobs_active AS held WHERE held.held_by = @superseded_gate()
+        UNION ALL
+        SELECT sharer.job_id
+        FROM job_places AS sharer
+        WHERE sharer.gate = ANY (ARRAY(SELECT finished.key_gate FROM finished UNION SELECT unfinished.key_gate FROM unfinished))
+    ))
 ),
 noted AS (
     UPDATE job_dependencies

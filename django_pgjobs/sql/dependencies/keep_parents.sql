@@ -11,6 +11,12 @@
 -- Returns `job_id` of each dependent.
 -- Locks   job_dependencies rows, until commit.
 -- Index   job_dependencies_parent
+WITH successors AS (
+    @keep_successors(
+        (SELECT @outcome_columns(jobs_completed) FROM jobs_completed WHERE @is_in_partition(jobs_completed)),
+        ARRAY(SELECT begun.id FROM jobs_active AS begun WHERE begun.started_at IS NOT NULL OR begun.held_by = @superseded_gate())
+    )
+)
 UPDATE job_dependencies
 SET status = parent.status,
     fingerprint = parent.fingerprint,

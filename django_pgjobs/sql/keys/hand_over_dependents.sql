@@ -43,7 +43,12 @@ joining AS MATERIALIZED (
     WHERE superseded.successor_id IS NOT NULL
         AND memberships.batch_id IS DISTINCT FROM coalesce(
             (SELECT job.batch_id FROM jobs_active AS job WHERE job.id = superseded.successor_id),
-            (SELECT job.batch_id FROM @finished_rows(ARRAY[superseded.successor_id]) AS job LIMIT 1)
+            (SELECT job.batch_id FROM @finished_rows(ARRAY[superseded.successor_id]) AS job LIMIT 1),
+            (
+                SELECT kept.batch_id
+                FROM pgjobs_batch_outcomes AS kept
+                WHERE kept.batch_id = memberships.batch_id AND kept.job_id = superseded.successor_id
+            )
         )
 ),
 joined AS (
@@ -63,15 +68,20 @@ detached AS (
     WHERE edge.parent_id = superseded.id
         AND superseded.successor_id <> edge.job_id
         AND NOT @is_hook(edge)
-    RETURNING edge.job_id, superseded.successor_id, edge.wants
+    RETURNING edge.job_id, superseded.id, superseded.successor_id, edge.wants
 ),
+-- The successor may have left the history: see keep_successors.
 attached AS (
-    INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants)
-    SELECT detached.job_id, detached.successor_id, false, detached.wants FROM detached
-    UNION ALL
-    SELECT edge.job_id, joining.successor_id, false, edge.wants
-    FROM joining
-    JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
+    INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status, fingerprint, result)
+    SELECT moved.job_id, moved.successor_id, false, moved.wants, kept.status, kept.fingerprint, kept.result
+    FROM (
+        SELECT detached.job_id, detached.id, detached.successor_id, detached.wants FROM detached
+        UNION ALL
+        SELECT edge.job_id, joining.id, joining.successor_id, edge.wants
+        FROM joining
+        JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
+    ) AS moved
+    LEFT JOIN pgjobs_batch_outcomes AS kept ON kept.batch_id = -moved.id AND kept.job_id = moved.successor_id
     ON CONFLICT DO NOTHING
 )
 SELECT superseded.id, superseded.successor_id, superseded.gates

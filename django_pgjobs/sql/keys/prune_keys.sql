@@ -18,6 +18,10 @@ WITH gone AS MATERIALIZED (
     ORDER BY job_keys.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
+),
+-- What keep_successors has saved for jobs that have finished since.
+outcomes AS (
+    @prune(pgjobs_batch_outcomes, pgjobs_batch_outcomes.batch_id < 0 AND NOT @is_unfinished(-pgjobs_batch_outcomes.batch_id))
 )
 DELETE FROM job_keys
 WHERE job_keys.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
