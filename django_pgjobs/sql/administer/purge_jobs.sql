@@ -111,17 +111,10 @@ outcomes AS (
     JOIN readers ON readers.id = purged.batch_id
     ON CONFLICT (batch_id, job_id) DO NOTHING
 ),
--- A superseded job is running or at its gate, unless it is debounced: then it shares the key of its successor.
 successors AS (
-    @keep_successors(purged, ARRAY(
-        SELECT running.id FROM jobs_active AS running WHERE @is_running(running)
-        UNION ALL
-        SELECT held.id FROM jobs_active AS held WHERE held.held_by = @superseded_gate()
-        UNION ALL
-        SELECT sharer.job_id
-        FROM job_places AS sharer
-        WHERE sharer.gate = ANY (ARRAY(SELECT finished.key_gate FROM finished UNION SELECT unfinished.key_gate FROM unfinished))
-    ))
+    @keep_successors(
+        purged, job_places.gate = ANY (ARRAY(SELECT finished.key_gate FROM finished UNION SELECT unfinished.key_gate FROM unfinished))
+    )
 ),
 noted AS (
     UPDATE job_dependencies

@@ -14,7 +14,7 @@
 WITH successors AS (
     @keep_successors(
         (SELECT @outcome_columns(jobs_completed) FROM jobs_completed WHERE @is_in_partition(jobs_completed)),
-        ARRAY(SELECT begun.id FROM jobs_active AS begun WHERE begun.started_at IS NOT NULL OR begun.held_by = @superseded_gate())
+        job_places.gate > @DEBOUNCE_GATE AND job_places.gate < @end_of_gates(@DEBOUNCE_GATE)
     )
 )
 UPDATE job_dependencies

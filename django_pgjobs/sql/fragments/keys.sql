@@ -124,15 +124,22 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
 (@job.held_by IS NOT DISTINCT FROM @superseded_gate()
     OR @job.status <> 'running' AND @job.started_at IS NOT NULL AND @is_superseded(@job))
 
--- keep_successors(deleted, ids): save the outcomes of deleted jobs that have superseded any of the unfinished jobs in an array.
+-- keep_successors(deleted, is_sharer): save the outcomes of deleted jobs that have superseded unfinished ones.
 -- hand_over_dependents needs them. Each is stored under the negated id of the superseded job, which no batch has.
+-- That job is running, at its gate, or debounced. `is_sharer` chooses the rows of job_places to search for the last.
 INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, fingerprint, job_name, result)
 SELECT -outdated.id, successor.id, successor.status, successor.fingerprint, successor.job_name, successor.result
 FROM (
     SELECT suspect.id, (
         SELECT @successor_of(job) FROM jobs_active AS job WHERE job.id = suspect.id AND @gate_of_key(job) IS NOT NULL
     ) AS successor_id
-    FROM @few(@ids) AS suspect (id)
+    FROM @few(ARRAY(
+        SELECT running.id FROM jobs_active AS running WHERE @is_running(running)
+        UNION ALL
+        SELECT held.id FROM jobs_active AS held WHERE held.held_by = @superseded_gate()
+        UNION ALL
+        SELECT job_places.job_id FROM job_places WHERE @is_sharer
+    )) AS suspect (id)
     OFFSET 0
 ) AS outdated
 JOIN @deleted AS successor ON successor.id = outdated.successor_id
