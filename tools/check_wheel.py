@@ -13,6 +13,8 @@ CHECKOUT = Path(__file__).resolve().parent.parent
 PACKAGE = "django_pgjobs"
 #: Files that the wheel must have in any case, even if the checkout lacks them.
 NEEDED = (f"{PACKAGE}/__init__.py", f"{PACKAGE}/py.typed")
+#: Files that the build installs under another name.
+MOVED = {f"{PACKAGE}/celery/plugin.py": "_django_pgjobs_celery.py"}
 
 
 def differences(wheel: Path) -> list[str]:
@@ -28,6 +30,7 @@ def differences(wheel: Path) -> list[str]:
         for path in (CHECKOUT / PACKAGE).rglob("*")
         if path.is_file() and "__pycache__" not in path.parts
     }
+    wanted = {MOVED.get(name, name) for name in wanted}
     metadata = {name for name in held if name.split("/", 1)[0].endswith(".dist-info")}
     return [
         *(f"{name} is not in the wheel." for name in sorted({*wanted, *NEEDED} - held)),
