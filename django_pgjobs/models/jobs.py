@@ -132,6 +132,7 @@ class ActiveJob(BaseJob):
     cancel_requested = models.BooleanField(_("cancel requested"), default=False)
     cancel_reason = models.TextField(_("cancel reason"), null=True)
     progress = models.JSONField(_("progress"), null=True)
+    advanced_at = models.DateTimeField(editable=False, null=True)
     is_probe = models.BooleanField(_("is a probe"), default=False)
     held_by = models.TextField(_("blocked by"), null=True, db_collation="C")
     held_cost = models.IntegerField(_("permits needed"), null=True)

@@ -75,6 +75,7 @@ class JobCursor(models.Model):
     fence_token = models.BigIntegerField(_("fence token"))
     cursor = models.JSONField(_("cursor"), null=True)
     after_step = models.IntegerField(null=True)
+    saved_at = models.DateTimeField(null=True)
 
     objects = AliasManager()
 

@@ -1,8 +1,8 @@
 """Lateness: which unfinished jobs are late, and the data needed to say why.
 
 A job is late when it has been due for longer than its queue's target, whatever holds it. A running
-job is late when it has run for far longer than usual. A job that depends on others is late only
-if one of those is late or failing: until then it isn't its turn.
+job is late when it has not advanced for far longer than a usual run. A job that depends on others
+is late only if one of those is late or failing: until then it isn't its turn.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ USUAL_WITHIN: Final = timedelta(days=8)
 #: Workers retry a job that their code cannot run at least this often.
 REFUSED_WITHIN: Final = timedelta(minutes=15)
 
-#: A job that reports progress and has no history may run this long.
+#: A job that reports progress and has no history may go this long without advancing.
 _WITH_PROGRESS: Final = timedelta(hours=1)
 
 #: This many failures of one job, or skips of one schedule, are no longer chance.
@@ -129,14 +129,22 @@ def declared_name(gate: str) -> str:
     return gate.partition(" ")[2].partition("/")[0]
 
 
-def longest_run(run: stuck.LongRun, usual: UsualTime | None) -> timedelta:
-    """Return how long a job may run before it counts as late."""
-    if usual is not None:
-        return max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
+def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1) -> bool:
+    """Return whether a job has not advanced for this share of the time that it may take.
+
+    A job within a timeout that it declares is never hung, whatever is usual for its name.
+    """
     definition = registry.find(run.job_name)
-    if definition is not None and definition.timeout is not None:
-        return max(run.target, definition.timeout)
-    return max(run.target, _WITH_PROGRESS) if run.has_progress else run.target
+    timeout = definition.timeout if definition else None
+    pause = definition.progress_timeout if definition else None
+    if (timeout and run.age <= timeout) or (pause and run.idle_for <= pause):
+        return False
+    longest = run.target
+    if usual is not None:
+        longest = max(min(run.target, TARGET), 5 * usual.median, 2 * usual.longest)
+    elif run.has_progress and not timeout:
+        longest = max(run.target, _WITH_PROGRESS)
+    return run.idle_for > share * longest
 
 
 def keeps_failing(failures: stuck.Failures) -> bool:

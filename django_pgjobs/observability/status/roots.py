@@ -15,7 +15,7 @@ from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import BlockedJobs, Blocker, LongRun
 from ...store.pauses import JobPauseState
 from . import stuck_problems as report
-from .lateness import Backlog, declared_name, is_dependency, is_late, keeps_failing, longest_run
+from .lateness import Backlog, declared_name, is_dependency, is_late, keeps_failing, seems_hung
 from .problems import Kind, Problem, key_of
 
 _DEPENDENTS: Final = "dependents"
@@ -98,8 +98,8 @@ class Tracer:
                 by_name[run.job_name].append(run)
         for name, runs in by_name.items():
             usual = self._backlog.usual.get(name)
-            suspects = [run for run in runs if run.age > longest_run(run, usual) / 2]
-            late = [run for run in suspects if run.age > longest_run(run, usual)]
+            suspects = [run for run in runs if seems_hung(run, usual, share=0.5)]
+            late = [run for run in suspects if seems_hung(run, usual)]
             if suspects:
                 problem = report.long_run_problem(late or suspects, usual)
                 self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))

@@ -23,7 +23,11 @@ WITH held AS MATERIALIZED (
     CROSS JOIN LATERAL @try_lock_owned(given, %(worker_id)s::text) AS job
 )
 UPDATE jobs_active
-SET progress = held.progress
+SET progress = held.progress,
+    advanced_at = CASE
+        WHEN jobs_active.progress -> 'current' = held.progress -> 'current' THEN jobs_active.advanced_at
+        ELSE statement_timestamp()
+    END
 FROM held
 WHERE @is_owned_by(jobs_active, held, %(worker_id)s::text)
 RETURNING jobs_active.fence_token

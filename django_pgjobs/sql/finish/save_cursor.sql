@@ -12,6 +12,7 @@
 -- Index   jobs_active_pkey, job_cursors_pkey
 UPDATE job_cursors
 SET cursor = %(cursor)s::jsonb,
+    saved_at = CASE WHEN job_cursors.cursor = %(cursor)s::jsonb THEN job_cursors.saved_at ELSE statement_timestamp() END,
     after_step = CASE
         WHEN job_cursors.cursor IS NOT NULL THEN job_cursors.after_step
         ELSE (SELECT max(step.position) FROM pgjobs_steps AS step WHERE step.job_id = %(job_id)s::bigint)

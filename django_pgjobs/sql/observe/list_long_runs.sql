@@ -6,7 +6,7 @@
 -- A job is listed once it has run for half of its queue's target or of the default target, whichever is less.
 --
 -- Returns one row per job; see LongRun for the columns.
--- Index   jobs_active_running
+-- Index   jobs_active_running, job_cursors_pkey, pgjobs_steps_pkey
 SELECT job.id,
     job.job_name,
     job.queue_name,
@@ -15,6 +15,12 @@ SELECT job.id,
     coalesce(job_workers.release, '') AS release,
     job.progress IS NOT NULL AS has_progress,
     statement_timestamp() - job.locked_at AS age,
+    statement_timestamp() - greatest(
+        job.locked_at,
+        job.advanced_at,
+        (SELECT saved.saved_at FROM job_cursors AS saved WHERE saved.job_id = job.id),
+        (SELECT max(step.finished_at) FROM pgjobs_steps AS step WHERE step.job_id = job.id)
+    ) AS idle_for,
     coalesce(queue_config.target, %(target)s::interval) AS target,
     count(*) OVER () > %(limit)s::integer AS has_more
 FROM jobs_active AS job

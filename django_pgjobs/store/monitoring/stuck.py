@@ -66,7 +66,10 @@ class LimitRule:
 
 @dataclass(frozen=True, slots=True)
 class LongRun:
-    """A job that has been running for ``age``. ``release`` is its worker's, or empty."""
+    """A job that has been running for ``age``. ``release`` is its worker's, or empty.
+
+    ``idle_for`` is the time since it started, changed its progress or cursor, or finished a step.
+    """
 
     id: JobId
     job_name: str
@@ -76,6 +79,7 @@ class LongRun:
     release: str
     has_progress: bool
     age: timedelta
+    idle_for: timedelta
     target: timedelta
     has_more: bool
 
