@@ -19,6 +19,7 @@ from ..conf import get_connection, get_settings
 from ..definitions.attempts.uids import UID, microseconds_of, uid_of
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
+from ..gate_names import LIMIT
 from ..maintenance.cron.scheduler import Scheduler
 from ..models import (
     ActiveJob,
@@ -27,6 +28,7 @@ from ..models import (
     CronSchedule,
     JobAttempt,
     JobBatch,
+    Limit,
     QueueConfig,
     Quota,
 )
@@ -53,6 +55,7 @@ _AGING: Final = (
     OutcomeCount,
     EnqueueCount,
     JobKey,
+    LimitUse,
     Reservation,
     JobStep,
     JobMessage,
@@ -102,22 +105,30 @@ def _make_younger(duration: timedelta) -> None:
         # These don't follow a frozen clock.
         if model not in {Breaker, OutcomeCount}:
             make_older(model.objects.all(), -duration)
-    LimitUse.objects.update(used_at=models.F("used_at") + duration)
 
 
 def _advance(passed: timedelta, twice: timedelta, schedule_ids: list[int]) -> None:
     for model in _AGING:
         make_older(model.objects.all(), passed)
-    # A rate limit counts each use for slightly longer than its declared period.
-    LimitUse.objects.update(used_at=models.F("used_at") - 1.02 * passed)
     if twice:
         _make_younger(twice)
+    _drop_elapsed_uses()
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
         fired, ahead = fire_schedules(schedules, passed, elapsed=twice)
         # The jobs are scheduled in the future, but for the test that time has passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
     count_for_quotas()
+
+
+def _drop_elapsed_uses() -> None:
+    """Open each rate limit after its declared period, without the margin for network latency."""
+    if not LimitUse.objects.exists():
+        return
+    now = read_clock(CallersSession(get_settings().database).connection).now
+    for name, period in Limit.objects.values_list("name", "period"):
+        is_of_limit = Q(gate=f"{LIMIT}{name}") | Q(gate__startswith=f"{LIMIT}{name}/")
+        LimitUse.objects.filter(is_of_limit, used_at__lte=now - period).delete()
 
 
 def count_for_quotas() -> None:

@@ -143,6 +143,24 @@ def test_a_rate_limit_follows_the_clock(shift, declare):
     assert len(run_jobs()) == 1
 
 
+@pytest.mark.parametrize("moves_the_clock", [False, True])
+def test_small_advances_open_a_rate_limit_exactly_on_time(shift, declare, moves_the_clock):
+    @declare(limits=[Limit("frozen", per_hour=1)])
+    def call() -> None:
+        pass
+
+    enqueue_many(call.prepare() for _ in range(2))
+    started = [len(run_jobs())]
+
+    for seconds in (1200, 1200, 1199, 1):
+        if moves_the_clock:
+            shift(timedelta(seconds=seconds))
+        advance(seconds)
+        started.append(len(run_jobs()))
+
+    assert started == [1, 0, 0, 0, 1]
+
+
 def test_a_breaker_opens_and_probes_after_advance(shift, declare):
     @declare(max_attempts=1, breaker=Breaker("frozen", minimum=2, cooldown=HOUR))
     def call() -> None:

@@ -631,6 +631,21 @@ def test_a_rate_limit_frees_up_as_time_passes(declare):
     assert len(run_jobs()) == 1
 
 
+@pytest.mark.parametrize("by", [(), "account"])
+def test_a_rate_limit_stays_closed_for_its_whole_period(declare, by):
+    @declare(limits=[Limit("bank", per_second=5), Limit("bank daily", per_day=1, by=by)])
+    def pay(account: int) -> None:
+        pass
+
+    enqueue_many([pay.prepare(7)] * 2)
+
+    assert len(run_jobs()) == 1
+    advance("23h 40m")
+    assert run_jobs() == []
+    advance("20m")
+    assert len(run_jobs()) == 1
+
+
 def test_a_handler_may_cancel_its_own_job(declare):
     @declare
     def cancel_itself(context: JobContext) -> None:
