@@ -6,6 +6,7 @@ import json
 import subprocess
 
 import pytest
+from django.core.management import call_command
 
 from tests.alerts.conftest import web as web  # noqa: PLC0414 - a fixture
 
@@ -29,7 +30,7 @@ class Operator(TutorialReader):
 
     def make_project(self):
         self.make_database()
-        self.run("-m", "django", "startproject", "bookshop", ".")
+        call_command("startproject", "bookshop", str(self.directory))
         self.write("orders/__init__.py", "")
         for block in blocks_of(TUTORIAL):
             if "." in block.caption:
