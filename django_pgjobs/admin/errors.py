@@ -29,6 +29,7 @@ from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import admin_url
 from .common.markup import error_location, short_class
+from .common.pagers import Paged, Pager
 from .common.timeouts import cached
 from .jobs.filters import PERIODS
 
@@ -87,7 +88,7 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         title=_("Error groups"),
         crumb=_("Errors"),
         parents=(),
-        rows=read_errors(request, within=period, job=job, limit=_GROUPS_AT_MOST),
+        rows=_read_page(request, period, job),
         periods=[
             (
                 admin_url(request, "jobattempt", "errors", period=name, job=job),
@@ -101,6 +102,17 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         may_redrive=may(request.user, REDRIVE_JOB),
         may_mute=may(request.user, MUTE_ERROR),
     )
+
+
+def _read_page(request: HttpRequest, period: timedelta, job: str | None) -> Paged[ErrorRow] | None:
+    """Return a page of the groups by frequency. On each page, those with dead jobs come first."""
+    pager = Pager(request, _GROUPS_AT_MOST)
+    rows = read_errors(request, within=period, job=job, limit=pager.limit, skipped=pager.skipped)
+    if rows is None:
+        return None
+    shown = pager.cut(sorted(rows, key=lambda row: (-row.group.count, row.group.fingerprint)))
+    shown.sort(key=lambda row: not row.group.dead)
+    return shown
 
 
 def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:

@@ -14,6 +14,7 @@ from ..observability.durations import age_of
 from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
 from .common.links import admin_url
 from .common.lists import ListPage
+from .common.pagers import Paged, Pager
 from .common.tenant_names import names_of
 from .common.timeouts import cached
 
@@ -38,25 +39,30 @@ class TenantLine:
 
 
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
-    """Return the tenants that have jobs, and the settings of some that don't."""
+    """Return the tenants that have jobs, and the settings of others."""
     tenants = tenants_of(request.user)
-    rows = cached(request, lambda: _read_tenants(tenants), "tenants", tenants)
+    pager = Pager(request, TENANTS_AT_MOST)
+    rows = cached(request, lambda: _read_tenants(tenants, pager), "tenants", tenants, pager.number)
     busy = [row.tenant_id for row in rows or ()]
-    others = page.get_queryset(request).exclude(pk__in=busy).order_by("pk")[:TENANTS_AT_MOST]
+    others = Pager(request, TENANTS_AT_MOST, "settings").read(
+        page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
+    )
     names = names_of([*busy, *(row.pk for row in others)])
+    lines = [_line_of(request, row, names) for row in rows or ()]
+    has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
-        "tenants": None if rows is None else [_line_of(request, row, names) for row in rows],
+        "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
-        "others": [(row, names.get(row.pk)) for row in others],
+        "others": others.with_rows((row, names.get(row.pk)) for row in others),
         "may_change": page.has_change_permission(request),
         "may_add": page.has_add_permission(request),
         "counted": PENDING_AT_MOST,
     }
 
 
-def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
-    return list_tenants(get_connection(), get_settings(), tenants)
+def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRow]:
+    return list_tenants(get_connection(), get_settings(), tenants, skipped=pager.skipped)
 
 
 def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:

@@ -61,6 +61,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
     form = TenantForm
     list_template = "pgjobs/tenants.html"
+    pages: ClassVar[Any] = {"tenant": lambda: views.tenant_detail.show_tenant}
     ordering = ("tenant_id",)
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> Any:
@@ -76,7 +77,9 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
-        """Show the tenants, or redirect to the settings of the one in ``?tenant=``."""
+        """Show or search the tenants, or redirect to the settings of the one in ``?tenant=``."""
+        if "q" in request.GET and request.method != "POST":
+            return views.tenant_search.show_matches(self, request)
         wanted = FindForm(request.GET)
         if "tenant" in request.GET and wanted.is_valid():
             tenant_id = wanted.cleaned_data["tenant"]

@@ -9,7 +9,7 @@ from ..observability.status import disruptions
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
-from . import errors, tenant_pages, worker_pages
+from . import errors, tenant_detail, tenant_pages, tenant_search, worker_pages
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, timeouts
 from .confirmations import bulk
@@ -60,7 +60,9 @@ __all__ = [
     "step_actions",
     "tables",
     "tags",
+    "tenant_detail",
     "tenant_pages",
+    "tenant_search",
     "timeouts",
     "worker_pages",
     "workers",

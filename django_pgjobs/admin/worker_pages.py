@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any, Final
 
 from django.db import models
@@ -17,6 +18,7 @@ from ..observability.durations import duration
 from ..states import JobStatus
 from ..store.monitoring.lists import WorkerRow, list_workers
 from ..store.monitoring.workers import read_vitals
+from .common.pagers import Paged, Pager
 from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .jobs.lists import BY_STATUS
@@ -24,7 +26,7 @@ from .jobs.tables import visible_jobs
 from .overview.hosts import Slots, claiming_workers, slots_of, workers_with_liveness
 from .workers import JobWorkerAdmin
 
-_WORKERS_AT_MOST: Final = 500
+_WORKERS_AT_MOST: Final = 100
 _JOBS_AT_MOST: Final = 200
 
 
@@ -95,9 +97,9 @@ def name_of(worker: JobWorker) -> str:
 
 def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
     """Return the workers with their jobs, and the maintenance leader."""
-    found = with_timeout(_read_workers)
+    found = with_timeout(lambda: _read_workers(Pager(request, _WORKERS_AT_MOST)))
     return {
-        "heading": _("Workers") if found is None else _heading(found),
+        "heading": with_timeout(_read_heading) or _("Workers"),
         "release": get_settings().current_release,
         "workers": found,
         "rows": with_timeout(lambda: _with_slots(found or [])),
@@ -115,23 +117,29 @@ def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -
         "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
         "slots": slots_of(worker),
         "may_see_jobs": jobs is not None,
-        "jobs": None if jobs is None else with_timeout(lambda: _read_running(worker, jobs)),
+        "jobs": None
+        if jobs is None
+        else with_timeout(lambda: _read_running(request, worker, jobs)),
         "may_manage": page.has_manage_permission(request),
     }
 
 
-def _read_running(worker: JobWorker, jobs: models.QuerySet[Any]) -> list[Any]:
+def _read_running(
+    request: HttpRequest, worker: JobWorker, jobs: models.QuerySet[Any]
+) -> Paged[Any]:
     running = BY_STATUS[JobStatus.RUNNING]
     rows = running.keyset.order(running.of(jobs).filter(locked_by=worker.pk))
-    return list(rows.only("job_name", "queue_name", "locked_at")[:_JOBS_AT_MOST])
+    return Pager(request, _JOBS_AT_MOST).read(rows.only("job_name", "queue_name", "locked_at"))
 
 
-def _read_workers() -> list[WorkerRow]:
-    return list_workers(
+def _read_workers(pager: Pager) -> Paged[WorkerRow]:
+    found = list_workers(
         get_connection(),
         unresponsive_after=get_settings().unresponsive_after,
-        limit=_WORKERS_AT_MOST,
+        limit=pager.limit,
+        skipped=pager.skipped,
     )
+    return pager.cut(found)
 
 
 def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
@@ -143,9 +151,9 @@ def _read_leader() -> str | None:
     return read_vitals(get_connection(), lost_after=get_settings().lease_duration).leader_id
 
 
-def _heading(found: list[WorkerRow]) -> str:
-    unresponsive = sum(worker.is_unresponsive for worker in found)
-    alive = len(found) - unresponsive
+def _read_heading() -> str:
+    counts = Counter(workers_with_liveness().values_list("is_unresponsive", flat=True))
+    alive, unresponsive = counts[False], counts[True]
     text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
     if not unresponsive:
         return text

@@ -37,6 +37,7 @@ BULK = "admin/test_bulk.py::test_"
 DIRECT = "admin/test_direct_actions.py::test_"
 NAMES = "admin/test_job_names.py::test_"
 STEPS = "admin/test_steps.py::test_"
+TENANT = "admin/test_tenant_page.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
@@ -249,6 +250,60 @@ MUTANTS = {
         "if not is_visible(problem, request):",
         "if False:",
         TENANTS + "late_jobs_are_a_problem_only_for_who_may_see_jobs",
+    ),
+    "a tenant's page without the permission": Mutant(
+        "admin/tenant_detail.py",
+        "not page.has_view_permission(request)",
+        "False",
+        TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
+    ),
+    "a tenant search without the permission": Mutant(
+        "admin/tenant_search.py",
+        "not page.has_view_permission(request)",
+        "False",
+        TENANT + "the_page_and_the_search_need_the_permission_to_view_tenants",
+    ),
+    "the page of another tenant": Mutant(
+        "admin/tenant_detail.py",
+        "not is_own(request.user, tenant)",
+        "False",
+        TENANT + "a_limited_user_finds_no_other_tenant",
+    ),
+    "another tenant found by id": Mutant(
+        "admin/tenant_search.py",
+        " and is_own(request.user, by_id)",
+        "",
+        TENANT + "a_limited_user_finds_no_other_tenant",
+    ),
+    "another tenant found by name": Mutant(
+        "admin/tenant_search.py",
+        "return set(own)",
+        "pass",
+        TENANT + "a_limited_user_finds_no_other_tenant",
+    ),
+    "a tenant's sections without their permissions": Mutant(
+        "admin/jobs/tables.py",
+        " and page.has_view_permission(request)",
+        "",
+        TENANT + "each_section_needs_its_permission",
+    ),
+    "a tenant's limits without the permission": Mutant(
+        "admin/tenant_detail.py",
+        " if sees_limits else ()",
+        "",
+        TENANT + "each_section_needs_its_permission",
+    ),
+    "a tenant's error messages without the permission": Mutant(
+        "admin/tenant_detail.py",
+        "read_facts, jobs, shows_payloads=shows",
+        "read_facts, jobs, shows_payloads=True",
+        TENANT + "each_section_needs_its_permission",
+    ),
+    "the schedule of another tenant on a job's page": Mutant(
+        "admin/jobs/relatives.py",
+        ", tenant_id=job.tenant_id",
+        "",
+        TENANT + "a_job_links_to_its_schedule",
     ),
 }
 

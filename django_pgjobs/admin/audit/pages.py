@@ -17,7 +17,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import bulk
-from ...administration.access.actors import may
+from ...administration.access.actors import may, name_of
 from ...administration.access.tenants import tenants_of
 from ...administration.bulk.work import count_ends
 from ...exceptions import OperationError
@@ -35,9 +35,6 @@ _PAGE: Final = 100
 
 #: The dropdowns offer the users and actions found in this many of the newest entries.
 _CHOICES_FROM: Final = 1_000
-
-#: The most job ids that an entry's page shows.
-_IDS_SHOWN: Final = 100
 
 _PERIODS: Final = {name: PERIODS[name] for name in ("day", "week")}
 
@@ -79,8 +76,8 @@ class LogForm(forms.Form):
 
 
 def _mentioning(text: str) -> Q:
-    """Return a filter that searches subjects and reasons and, for a number, job ids."""
-    condition = Q(subject__icontains=text) | Q(reason__icontains=text)
+    """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
+    condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
     if (job_id := id_in(text)) is None:
         return condition
     has_job = Q(details__contains={"ids": [job_id]})
@@ -120,7 +117,10 @@ class Progress:
 
 
 def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
-    """Show the log. A bulk action is one entry: its individual batches are left out."""
+    """Show the log. A bulk action is one entry: its individual batches are left out.
+
+    It opens on what people did. A search or an export also covers application code.
+    """
     if not page.has_view_permission(request):
         raise PermissionDenied
     form = LogForm(request.GET)
@@ -131,8 +131,12 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         wanted = entries.filter(form.condition(shows_origins=shows_origins))
     if "csv" in request.GET:
         return export_log(wanted, shows_origins=shows_origins)
-    names = set(entries.values_list("actor", "act")[:_CHOICES_FROM])
-    found = list(wanted[: _PAGE + 1])
+    # Unlike <>, two ranges can use the index on the actor when nearly all entries are by code.
+    by_people = Q(actor__lt=name_of(None)) | Q(actor__gt=name_of(None))
+    is_of_people = request.GET.keys() <= {"before"}
+    found = list((wanted.filter(by_people) if is_of_people else wanted)[: _PAGE + 1])
+    names = set(entries.filter(by_people).values_list("actor", "act")[:_CHOICES_FROM])
+    names |= {(entry.actor, entry.act) for entry in found}
     bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in found[:_PAGE]])
     return page.render(
         request,
@@ -140,8 +144,9 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         title=_("Audit log"),
         parents=(),
         form=form,
+        is_of_people=is_of_people,
         shows_origins=shows_origins,
-        actors=sorted({actor for actor, _action in names}),
+        actors=sorted({actor for actor, _action in names} | {name_of(None)}),
         actions=sorted({(label_of(action), action) for _actor, action in names}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
         rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
@@ -171,8 +176,8 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         and action.ended_at is None
         and may(request.user, bulk.KINDS[action.act].permission),
         details=_details_of(entry),
-        ids=ids[:_IDS_SHOWN],
-        has_more_ids=len(ids) > _IDS_SHOWN,
+        ids=ids,
+        has_more_ids=len(ids) < (entry.jobs or 0),
     )
 
 

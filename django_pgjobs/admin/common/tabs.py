@@ -66,6 +66,18 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
             yield ShownTab(tab.label, url, current)
 
 
+def tenant_url(request: HttpRequest, tenant: int) -> str:
+    """Return the URL of a tenant's page, or of its jobs if the user can't open that."""
+    page = _url_of(Tab("", ("tenantconfig",), "tenant"), request)
+    url = page or _url_of(Tab("", ("activejob", "completedjob")), request)
+    return f"{url or ''}?tenant={tenant}"
+
+
+def tenants_url(request: HttpRequest) -> str | None:
+    """Return the URL of the Tenants tab, if the user can open it."""
+    return _url_of(Tab("", ("tenantconfig",)), request)
+
+
 def _url_of(tab: Tab, request: HttpRequest) -> str | None:
     for model in tab.models:
         if _may_see(request, model):

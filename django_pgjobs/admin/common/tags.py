@@ -15,7 +15,7 @@ from ..overview.page import overview
 from . import markup
 from .links import url_of_overview
 from .shards import shard_links
-from .tabs import tabs_of
+from .tabs import tabs_of, tenant_url
 
 register = template.Library()
 
@@ -32,6 +32,7 @@ register.filter("sentence", sentence_of)
 register.filter("shorten", markup.shorten)
 register.filter("without_controls", markup.without_controls)
 register.filter("why", reason_of)
+register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
 _OVERVIEW: Final = "pgjobs_overview"
 

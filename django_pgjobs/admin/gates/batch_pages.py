@@ -159,14 +159,14 @@ class StepLine:
 
 
 def read_list(request: HttpRequest) -> dict[str, Any]:
-    """Return the unfinished batches, or a page of finished ones."""
+    """Return a page of the unfinished batches, or of the finished ones."""
     are_finished = "finished" in request.GET
     last = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
-    found = with_timeout(lambda: _read_finished(last) if are_finished else _read_open())
-    shown = _FINISHED_SHOWN if are_finished else _UNFINISHED_SHOWN
+    read = _read_finished if are_finished else _read_open
+    batches, older = with_timeout(lambda: read(last)) or (None, None)
     return {
-        "batches": found and found[:shown],
-        "older": found[shown - 1].row.id if found and len(found) > shown else None,
+        "batches": batches,
+        "older": older,
         "are_finished": are_finished,
         **_permissions(request),
     }
@@ -199,14 +199,25 @@ def _permissions(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_open() -> list[BatchLine]:
-    return _read(find_open_batches(get_connection(), walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1))
+def _read_open(last: int) -> tuple[list[BatchLine], int | None]:
+    found = find_open_batches(
+        get_connection(), before=last, walked=_SCANNED, limit=_UNFINISHED_SHOWN + 1
+    )
+    return _read_page(found, _UNFINISHED_SHOWN)
 
 
-def _read_finished(last: int) -> list[BatchLine]:
+def _read_finished(last: int) -> tuple[list[BatchLine], int | None]:
     unfinished = ActiveJob.objects.filter(batch_id=OuterRef("pk"))
     finished = JobBatch.objects.filter(~Exists(unfinished), pk__lt=last).order_by("-pk")
-    return _read(dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1]))
+    found = dict(finished.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1])
+    return _read_page(found, _FINISHED_SHOWN)
+
+
+def _read_page(found: dict[int, datetime | None], size: int) -> tuple[list[BatchLine], int | None]:
+    """Return the first batches, and the id below which the next page starts, if there is one."""
+    shown = {pk: created for pk, created in list(found.items())[:size] if created}
+    rest = found.keys() - shown.keys()
+    return _read(shown), max(rest) + 1 if rest else None
 
 
 def _read(created: dict[int, datetime]) -> list[BatchLine]:

@@ -14,6 +14,7 @@ from django.utils.translation import gettext as _
 from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_connection
+from ...definitions.gates.keys import shared_key
 from ...gate_names import GROUP, LIMIT
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration
@@ -21,18 +22,24 @@ from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
+from ..common.pagers import Paged, Pager, search_text
+from ..common.tenant_names import tenant_in
 from ..common.timeouts import with_timeout
 from ..jobs.tables import visible_jobs
 
 #: Counts of blocked jobs stop here.
 COUNT_AT_MOST: Final = 10_000
 
-#: The most keys of limits that are scanned, and the most that are shown.
+#: The most keys of limits that are scanned, and the keys or breakers per page.
 _SCANNED: Final = 1_000
 _SHOWN: Final = 100
 
-#: The most groups that are shown.
+#: Groups per page.
 _GROUPS: Final = 20
+
+#: Gates sort by code point, so these bound the texts that start with a prefix.
+_LOWEST: Final = "\x01"
+_HIGHEST: Final = "\U0010ffff"
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,15 +79,20 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         and other.has_view_permission(request)
         for model in (Breaker, Limit, Quota)
     }
-    limits = with_timeout(_read_limits) if may_see[Limit] else None
+    text = search_text(request)
+    limits = with_timeout(lambda: _search_limits(request, text)) if may_see[Limit] else None
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     return {
-        "groups": None if jobs is None else with_timeout(lambda: _read_groups(jobs)),
+        "groups": None
+        if jobs is None
+        else with_timeout(lambda: _read_groups(request, jobs, text)),
         "title": _("Limits"),
         "heading": _("Circuit breakers and limits"),
-        "breakers": with_timeout(_read_breakers) if may_see[Breaker] else None,
-        "limits": None if limits is None else limits[:_SHOWN],
-        "has_more": limits is not None and len(limits) > _SHOWN,
+        "breakers": with_timeout(lambda: _read_breakers(request, text))
+        if may_see[Breaker]
+        else None,
+        "limits": limits,
+        "text": text,
         "may_see_breakers": may_see[Breaker],
         "may_see_limits": may_see[Limit],
         "may_see_quotas": may_see[Quota],
@@ -90,28 +102,31 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def read_usage(name: str) -> dict[str, Any]:
+def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     """Return the template context that shows one limit's usage."""
-    lines = with_timeout(lambda: _read_limits(3 * _SCANNED))
-    own = None if lines is None else [line for line in lines if line.row.name == name]
+    ranges = _with_parts(name, "/")
     return {
         "subtitle": _("Limit %(name)s") % {"name": name},
-        "limits": own and own[:_SHOWN],
-        "has_more": len(own or ()) > _SHOWN,
+        "limits": with_timeout(lambda: _read_limits(request, ranges)),
         "counted": COUNT_AT_MOST,
     }
 
 
-def _read_breakers() -> list[BreakerLine]:
+def read_limits_of(request: HttpRequest, tenant: int) -> Paged[LimitLine]:
+    """Return a tenant's usage of the limits that are declared with ``per_tenant``."""
+    return _read_limits(request, _ranges_of(tenant))
+
+
+def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     """Return the declared breakers and their keys that are not closed. Closed ones come last."""
-    rows = Breaker.objects.filter(Q(keyed_by=None) | ~Q(state=Breaker.State.CLOSED))
-    declared = {row.pk: row for row in rows if row.keyed_by is None}
-    keys = [row for row in rows if row.keyed_by in declared]
-    breakers = sorted(
-        [*declared.values(), *keys[:_SHOWN]],
-        key=lambda breaker: (breaker.state == Breaker.State.CLOSED, breaker.name),
+    is_closed = Q(state=Breaker.State.CLOSED)
+    declared = Breaker.objects.filter(keyed_by=None).values("pk")
+    rows = Breaker.objects.filter(
+        Q(keyed_by=None) | (Q(keyed_by__in=declared) & ~is_closed), name__icontains=text
     )
-    return describe_breakers(breakers)
+    ranked = rows.alias(is_closed=is_closed).order_by("is_closed", "name")
+    breakers = Pager(request, _SHOWN, "breakers").read(ranked)
+    return breakers.with_rows(describe_breakers(breakers))
 
 
 def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
@@ -131,25 +146,59 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
     ]
 
 
-def _read_groups(jobs: QuerySet[Any]) -> list[tuple[str, str, int]]:
-    """Return the gate, key and blocked jobs of the longest groups among the first rows."""
-    blocked = jobs.filter(held_by__startswith=GROUP).order_by("held_by")
+def _read_groups(
+    request: HttpRequest, jobs: QuerySet[Any], text: str
+) -> Paged[tuple[str, str, str, int]]:
+    """Return the gate, tenant, key and blocked jobs of the longest groups among the first rows."""
+    blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
-    return [(gate, gate.partition("/")[2], count) for gate, count in counts.most_common(_GROUPS)]
+    groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
+    rows = []
+    for gate, count in groups:
+        tenant, _slash, key = gate.removeprefix(GROUP).partition("/")
+        rows.append((gate, tenant, key, count))
+    return groups.with_rows(rows)
 
 
 def _chart(hour: BreakerHour | None) -> Sparkline | None:
     return None if hour is None else sparkline(hour.successes, hour.failures)
 
 
-def _read_limits(limit: int = _SHOWN + 1) -> list[LimitLine]:
+def _search_limits(request: HttpRequest, text: str) -> Paged[LimitLine]:
+    """Return the limits whose name or key starts with ``text``, or whose tenant it is."""
+    names = Limit.objects.values_list("pk", flat=True) if text else ()
+    ranges = [_starting_with(text), *(_starting_with(f"{name}/{text}") for name in names)]
+    if (tenant := tenant_in(text)) is not None:
+        ranges += _ranges_of(tenant)
+    return _read_limits(request, ranges)
+
+
+def _ranges_of(tenant: int) -> list[tuple[str, str]]:
+    key = shared_key({}, (), tenant_id=tenant)
+    names = Limit.objects.values_list("pk", flat=True)
+    return [one for name in names for one in _with_parts(f"{name}/{key}", ",")]
+
+
+def _with_parts(subject: str, separator: str) -> list[tuple[str, str]]:
+    """Return the ranges of one gate, and of those that add further parts to it."""
+    return [(subject, subject + _LOWEST), _starting_with(subject + separator)]
+
+
+def _starting_with(prefix: str) -> tuple[str, str]:
+    return prefix, prefix + _HIGHEST
+
+
+def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitLine]:
+    pager = Pager(request, _SHOWN)
     rows = list_limits(
         get_connection(),
+        ranges,
         walked=_SCANNED,
         counted=COUNT_AT_MOST,
-        limit=limit,
+        limit=pager.limit,
+        skipped=pager.skipped,
     )
-    return [_line_of(row) for row in rows]
+    return pager.cut([_line_of(row) for row in rows])
 
 
 def _line_of(row: LimitRow) -> LimitLine:

@@ -55,7 +55,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> HttpResponse:
         """Show the limit's usage above its form."""
-        context |= views.limit_pages.read_usage(context["original"].name)
+        context |= views.limit_pages.read_usage(request, context["original"].name)
         return super().render_change_form(request, context, *args, **kwargs)
 
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:

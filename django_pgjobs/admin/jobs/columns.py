@@ -35,6 +35,10 @@ from .lists import State, Suspension
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW: Final = 100
 
+#: The jobs that deliver outbox events, and the arguments that tell their events apart.
+EVENT_JOBS: Final = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+_OF_EVENTS: Final = ("type", "host", "target", "key")
+
 _RIGHT: Final = "pg-num"
 _RIGHT_2: Final = "pg-num pg-2"
 
@@ -52,6 +56,15 @@ class Column:
     label: Any
     cell: Callable[[Any, Facts], Any]
     css: str = ""
+
+
+def preview_of(job: Any) -> str:
+    """Format the arguments of a job in a list. An outbox event shows what it is and where to."""
+    payload = job.small_payload
+    if job.job_name in EVENT_JOBS and isinstance(payload, dict):
+        event = unguard_payload(payload)
+        payload = {name: event[name] for name in _OF_EVENTS if event.get(name)} or payload
+    return preview(payload)
 
 
 def preview(payload: Any) -> str:

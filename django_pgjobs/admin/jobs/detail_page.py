@@ -35,6 +35,7 @@ from ...store.monitoring.transactions import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.markup import short_class
+from ..common.pagers import Pager
 from ..common.tenant_names import names_of
 from ..common.timeouts import with_timeout
 from ..confirmations.bulk import REDRIVE
@@ -50,10 +51,11 @@ from .handler_state import read_handler_state
 from .headlines import headline_of, headline_of_wait, is_task_retry
 from .list_page import TITLES
 from .lists import Suspension
-from .relatives import link_jobs, read_relatives
+from .log_notes import explain_missing_log
+from .relatives import find_schedule, link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
 
-#: The number of attempts shown, counting from the newest.
+#: Attempts per page, counting from the newest.
 ATTEMPTS_SHOWN: Final = 100
 
 #: The number of finished jobs with the same name that the typical run time is based on.
@@ -127,11 +129,13 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     shows = may_see_payloads(request)
     connection = get_connection()
     with read_only(connection):
-        newest = list(_newest_attempts(job, shows_payloads=shows))
+        history = _newest_attempts(job, shows_payloads=shows)
+        listed = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
+        newest = list(history[:ATTEMPTS_SHOWN]) if listed.previous else listed
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
         wait = find_wait(job)
         steps = read_timeline(request, job)
-    attempts = newest[:ATTEMPTS_SHOWN][::-1]
+    attempts = newest[::-1]
     status, tenants = JobStatus(job.status), tenants_of(request.user)
     is_running = status == JobStatus.RUNNING
     is_waiting = status not in FINAL and not is_running
@@ -154,8 +158,10 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
     state = Suspension.WAITING if wait else status
-    events = list(_events_of(job, attempts, steps, shows_payloads=shows))
-    events += [] if wait else _last_events(job, shows_payloads=shows)
+    events = list(
+        _events_of(job, listed[::-1], steps, is_newest=not listed.previous, shows_payloads=shows)
+    )
+    events += [] if wait or listed.previous else _last_events(job, shows_payloads=shows)
     return page.render(
         request,
         "pgjobs/job.html",
@@ -175,14 +181,16 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=[replace(one, reasons=[*map(linked, one.reasons)]) for one in conditions],
         others=_count_others(page, request, job),
-        failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
+        failure=_read_failure(job, listed[::-1], request.GET.get("claim"), shows_payloads=shows),
         query=find_query(connection, job.pk) if shows and is_running else None,
         handler=read_handler_state(job)
         if shows and isinstance(job, ActiveJob) and is_running
         else None,
         events=_link_workers(request, events),
         shows_workers=tenants is None,
-        has_older=len(newest) > ATTEMPTS_SHOWN,
+        attempts=listed,
+        log_note=explain_missing_log(job, attempts) if shows else "",
+        schedule=find_schedule(page.admin_site, request, job),
         cursor=saved and saved.cursor,
         relatives=read_relatives(page.admin_site, request, job),
         shows_payloads=shows,
@@ -202,9 +210,9 @@ def _list_of(request: HttpRequest, job: ActiveJob | CompletedJob, **query: Any) 
 
 
 def _newest_attempts(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> QuerySet[Any]:
-    """Return the newest unsuccessful attempts, with one extra to tell whether there are more."""
+    """Return the unsuccessful attempts, newest first."""
     hidden = ["traceback"] if shows_payloads else ["traceback", "error_message", "log"]
-    return attempts_of([job]).order_by("-claim").defer(*hidden)[: ATTEMPTS_SHOWN + 1]
+    return attempts_of([job]).order_by("-claim").defer(*hidden)
 
 
 def _read_failure(
@@ -241,6 +249,7 @@ def _events_of(
     attempts: Sequence[JobAttempt],
     steps: Sequence[Row],
     *,
+    is_newest: bool,
     shows_payloads: bool,
 ) -> Iterator[Event]:
     yield Event(job.created_at, _("Enqueued"))
@@ -254,7 +263,7 @@ def _events_of(
             row.waits_at(attempt.finished_at) for row in steps
         ):
             known["outcome"] = _("suspended")
-        is_end = job.status == JobStatus.DEAD and attempt is attempts[-1]
+        is_end = is_newest and job.status == JobStatus.DEAD and attempt is attempts[-1]
         color = "dead" if is_end else _COLORS.get(attempt.outcome, "failed")
         yield Event(
             attempt.started_at,
@@ -268,7 +277,7 @@ def _events_of(
             attempt.claim if attempt.error_class else None,
             attempt.log if shows_payloads else None,
         )
-    if job.generation > generation:
+    if is_newest and job.generation > generation:
         yield Event(job.locked_at or job.scheduled_at, _("Redriven"))
 
 

@@ -26,7 +26,7 @@ from ..common.links import admin_url
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from .bulk_buttons import bulk_buttons_for
-from .columns import COLUMNS, preview
+from .columns import COLUMNS, preview_of
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
@@ -85,7 +85,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         return export_jobs(pages, shows_payloads=shows, shows_workers=not is_limited)
     found, position, notes = None, request.GET.get("after"), []
     if wanted:
-        found = _read_in_time(jobs, status, wanted, position)
+        found = read_page_in_time(jobs, status, wanted, position, PAGE)
         if found is None:
             problem = _("The search timed out. Narrow it down by queue, job or time.")
         elif not found.jobs and any(request.GET.get(name) for name in _FILTERS):
@@ -128,14 +128,15 @@ def _is_alone(state: State, counts: dict[str, Count]) -> bool:
     return counts.get(Suspension.WAITING) == Count(0) or not JobStep.objects.exists()
 
 
-def _read_in_time(
+def read_page_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
     status: State | None,
     wanted: JobFilter,
     position: str | None,
+    size: int,
 ) -> Page | None:
     """Read a page. If that times out, examine fewer rows, so that the user can still continue."""
-    read = partial(read_page, jobs, status, wanted, position=position, size=PAGE)
+    read = partial(read_page, jobs, status, wanted, position=position, size=size)
     return with_timeout(read) or with_timeout(partial(read, is_short=True))
 
 
@@ -247,25 +248,31 @@ def _title(form: JobFilterForm, status: State | None, found: Page | None) -> str
     return sentence % {"count": count, "text": typed}
 
 
+def rows_of(
+    request: HttpRequest, jobs: list[Any], status: State | None, facts: Facts | None
+) -> list[tuple[Any, ...]]:
+    """Return each job with its tenant's name, its URL, its arguments and its cells."""
+    shows = may_see_payloads(request)
+    names = names_of(job.tenant_id for job in jobs)
+    return [
+        (
+            job,
+            names.get(job.tenant_id, ""),
+            admin_url(request, job._meta.model_name, "change", job.pk),
+            preview_of(job) if shows else "",
+            [(column.css, column.cell(job, facts)) for column in COLUMNS[status]] if facts else [],
+        )
+        for job in jobs
+    ]
+
+
 def _context_of(
     request: HttpRequest, found: Page, status: State | None, facts: Facts | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
-    shows = may_see_payloads(request)
-    columns = COLUMNS[status]
-    names = names_of(job.tenant_id for job in found.jobs)
     return {
-        "columns": columns,
-        "rows": [
-            (
-                job,
-                names.get(job.tenant_id, ""),
-                admin_url(request, job._meta.model_name, "change", job.pk),
-                preview(job.small_payload) if shows else "",
-                [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
-            )
-            for job in found.jobs
-        ],
+        "columns": COLUMNS[status],
+        "rows": rows_of(request, found.jobs, status, facts),
         "next": _query(request, after=found.next) if found.next else None,
         "is_cut": found.is_cut,
         "first": _query(request) if "after" in request.GET else None,

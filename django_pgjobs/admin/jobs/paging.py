@@ -11,6 +11,7 @@ from django.db.models import Case, F, Func, IntegerField, When
 
 from ...models import ActiveJob, CompletedJob
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
+from .columns import EVENT_JOBS
 from .filters import JobFilter
 from .lists import ALL, BY_STATUS, JobList, State
 
@@ -118,7 +119,11 @@ def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QueryS
     if not shows_payloads:
         return jobs
     size = Func(F("payload"), function="pg_column_size", output_field=IntegerField())
-    small = Case(When(payload_size__lt=_LARGE, then=F("payload")))
+    without_data = Func(F("payload"), template="%(expressions)s - 'data'")
+    small = Case(
+        When(payload_size__lt=_LARGE, then=F("payload")),
+        When(job_name__in=EVENT_JOBS, then=without_data),
+    )
     light: models.QuerySet[Any] = jobs.alias(payload_size=size).annotate(small_payload=small)
     return light
 

@@ -1,32 +1,43 @@
-"""The other jobs on a job's page: its dependencies, their graph, and links to those it names."""
+"""What a job's page links to: its schedule, its dependencies, and the jobs that it names."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from django.contrib.admin import AdminSite
+from django.db.models import Q
 from django.http import HttpRequest
 from django.utils.html import conditional_escape, format_html
 from django.utils.safestring import SafeString, mark_safe
 from django.utils.translation import gettext as _
 
 from ...conf import get_connection
-from ...models import ActiveJob, CompletedJob
+from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models.internal import JobDependency
 from ...store.gates.chains import Dependency, list_chain
-from ...store.gates.dependencies import Relative, list_relatives
 from ...store.monitoring.transactions import read_only
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import admin_url
+from ..common.pagers import Paged, Pager
 from .columns import state_badge
-from .tables import visible_jobs
+from .tables import visible_jobs, visible_rows
 
-#: The number of dependencies listed, and the number of dependents.
-_RELATIVES_SHOWN: Final = 20
+#: Dependencies and dependents per page.
+_RELATIVES_SHOWN: Final = 40
 
 _REFERENCE: Final = re.compile(r"(#[0-9]{1,18}\b)")
+
+
+@dataclass(frozen=True, slots=True)
+class Relative:
+    """A job or batch that a job depends on, or a job that depends on it."""
+
+    id: int
+    is_batch: bool
+    is_parent: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,9 +58,20 @@ class Relatives:
         is_cut: whether the chain may have more jobs than the graph shows.
     """
 
-    direct: Sequence[ShownRelative]
+    direct: Paged[ShownRelative]
     graph: Graph | None
     is_cut: bool
+
+
+def find_schedule(
+    site: AdminSite, request: HttpRequest, job: ActiveJob | CompletedJob
+) -> CronSchedule | None:
+    """Return the schedule that enqueued a job, if it still exists and the user may see it."""
+    name = (job.meta or {}).get("schedule")
+    rows = visible_rows(site, request, CronSchedule)
+    if rows is None or not name:
+        return None
+    return rows.filter(name=name, tenant_id=job.tenant_id).only("name").first()
 
 
 def read_relatives(
@@ -58,8 +80,8 @@ def read_relatives(
     """Return the jobs that a job is linked to by ``after=``, or None if there are none."""
     connection = get_connection()
     with read_only(connection):
-        links = list_relatives(connection, job.pk, limit=_RELATIVES_SHOWN)
-        if not links:
+        links = _read_links(request, job.pk)
+        if not (links or links.previous):
             return None
         # The page of a batch has its own graph.
         is_member = job.batch_id not in {None, job.pk}
@@ -72,7 +94,7 @@ def read_relatives(
     def url_of(key: int, is_batch: bool) -> str:
         return admin_url(request, "jobbatch" if is_batch else job._meta.model_name, "change", key)
 
-    direct = [
+    direct = links.with_rows(
         ShownRelative(
             link,
             found[link.id].job_name if link.id in found else "",
@@ -80,9 +102,23 @@ def read_relatives(
             url_of(link.id, link.is_batch),
         )
         for link in links
-    ]
+    )
     nodes = _nodes_of(chain, found, job.pk, url_of)
     return Relatives(direct, draw_graph(nodes) if nodes else None, len(nodes) >= NODES_AT_MOST)
+
+
+def _read_links(request: HttpRequest, job_id: int) -> Paged[Relative]:
+    """Return a page of a job's parents, followed by its dependents, whose ids are higher."""
+    rows = JobDependency.objects.filter(Q(job_id=job_id) | Q(parent_id=job_id)).only("is_batch")
+    found = Pager(request, _RELATIVES_SHOWN, "relatives").read(
+        rows.order_by("job_id", "parent_id")
+    )
+    return found.with_rows(
+        Relative(row.parent_id, is_batch=row.is_batch, is_parent=True)
+        if row.job_id == job_id
+        else Relative(row.job_id, is_batch=False, is_parent=False)
+        for row in found
+    )
 
 
 def _nodes_of(

@@ -19,6 +19,8 @@ from ...observability.jobs.steps import find_wait
 from ...states import JobStatus
 from ...suggestions import nearest
 from ..common.shards import with_shard
+from ..common.tabs import tenants_url
+from ..common.tenant_names import tenant_in
 from .filters import PERIODS, JobFilter, JobFilterForm, known_queues
 from .lists import Suspension
 from .search import IDS, Search
@@ -63,6 +65,11 @@ def explain_empty(
     elif len(tables) > 1:
         notes.append(Note(_("Searched in unfinished and finished jobs.")))
     notes += [*_suggest(search, typed), *_list_gaps(request, form.wanted, tables)]
+    may_be_name = get_settings().tenant_names and search.terms
+    if (may_be_name or tenant_in(typed)) and not search.columns and (url := tenants_url(request)):
+        notes.append(
+            Note(_("It may also be a tenant."), _("Search tenants"), url + _url_of(typed))
+        )
     return [*notes, *_list_other_shards(request, search)]
 
 

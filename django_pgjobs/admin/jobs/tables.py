@@ -25,16 +25,16 @@ from ..common.base import is_storable
 
 def visible_jobs(site: AdminSite, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:
     """Return the jobs that the user may see, by model, with unfinished jobs first."""
-    pages = [
-        site.get_model_admin(model)
-        for model in (ActiveJob, CompletedJob)
-        if site.is_registered(model)
-    ]
-    return {
-        page.model: ungrouped(page.get_queryset(request))
-        for page in pages
-        if page.has_view_permission(request)
-    }
+    tables = {model: visible_rows(site, request, model) for model in (ActiveJob, CompletedJob)}
+    return {model: ungrouped(rows) for model, rows in tables.items() if rows is not None}
+
+
+def visible_rows(
+    site: AdminSite, request: HttpRequest, model: type[models.Model]
+) -> models.QuerySet[Any] | None:
+    """Return the rows of any model that the user may see, or None if they can't open its list."""
+    page = site.get_model_admin(model) if site.is_registered(model) else None
+    return page.get_queryset(request) if page and page.has_view_permission(request) else None
 
 
 def ungrouped(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:

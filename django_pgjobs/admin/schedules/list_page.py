@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
 from django.db import models
-from django.db.models import Case, Value, When
+from django.db.models import Case, Q, Value, When
 from django.db.models.functions import Now
+from django.http import HttpRequest
 from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
@@ -27,6 +28,9 @@ from ...observability.durations import local_time
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
 from ..common.charts import HEIGHT
+from ..common.pagers import Paged, Pager, search_text
+from ..common.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
+from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from .descriptions import describe_cron
 
@@ -85,25 +89,48 @@ class ScheduleLine:
     chart: RunChart | None
     pause: AuditEntry | None
     warnings: list[str]
+    tenant_name: str = ""
 
 
-def read_schedules(rows: models.QuerySet[CronSchedule], text: str) -> list[ScheduleLine]:
-    """Return the schedules whose name contains ``text``, up to one more than the page shows."""
-    if text:
-        rows = rows.filter(name__icontains=text)
-    found = list(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id")[: SHOWN + 1])
+def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict[str, Any]:
+    """Return a page of the schedules that match the request's search."""
+    if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
+        rows = rows.filter(enabled=enabled == "1")
+    if text := search_text(request):
+        rows = rows.filter(_matching(rows, text))
+    lines = with_timeout(lambda: read_schedules(rows, Pager(request, SHOWN)))
+    if lines:
+        names = names_of(line.schedule.tenant_id for line in lines)
+        lines = lines.with_rows(
+            replace(line, tenant_name=names.get(line.schedule.tenant_id, "")) for line in lines
+        )
+    return {"schedules": lines, "text": text}
+
+
+def _matching(rows: models.QuerySet[CronSchedule], text: str) -> Q:
+    """Return a filter by the name of a schedule, or by the name or id of its tenant."""
+    known = rows.order_by("tenant_id").values_list("tenant_id", flat=True).distinct()
+    tenants = find_named(with_timeout(lambda: list(known[:SEARCHED_AT_MOST])) or (), text)
+    if (tenant := tenant_in(text)) is not None:
+        tenants.append(tenant)
+    return Q(name__icontains=text) | Q(tenant_id__in=tenants)
+
+
+def read_schedules(rows: models.QuerySet[CronSchedule], pager: Pager) -> Paged[ScheduleLine]:
+    """Return a page of schedules, each with its recent runs."""
+    found = pager.read(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id"))
     last_runs = list_runs(get_connection(), [schedule.pk for schedule in found], limit=_RUNS)
     entries = _pauses_of([one.name for one in found if not one.enabled])
     runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
     pauses = {(one.subject, tenant): one for one in entries for tenant in one.tenants or ()}
-    return [_line_of(schedule, runs.get(schedule.pk, ()), pauses) for schedule in found]
+    return found.with_rows(_line_of(one, runs.get(one.pk, ()), pauses) for one in found)
 
 
 def _urgency() -> Case:
     return Case(
         When(removed_at__isnull=False, then=Value(4)),
         When(enabled=False, then=Value(3)),
-        When(~models.Q(problem=""), then=Value(0)),
+        When(~Q(problem=""), then=Value(0)),
         When(next_run_at__lt=Now() - _LATE_AFTER, then=Value(1)),
         default=Value(2),
     )

@@ -65,16 +65,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the schedules, late ones first."""
-        text = request.GET.get("q", "").replace("\x00", "").strip()
-        rows = self.get_queryset(request)
-        if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
-            rows = rows.filter(enabled=enabled == "1")
-        found = views.timeouts.with_timeout(lambda: views.schedule_list.read_schedules(rows, text))
-        shown = views.schedule_list.SHOWN
         return {
-            "schedules": found and found[:shown],
-            "has_more": found is not None and len(found) > shown,
-            "text": text,
+            **views.schedule_list.read_list(request, self.get_queryset(request)),
             "zone": timezone.get_current_timezone_name(),
             "may_pause": self.has_pause_permission(request),
             "may_run": self.has_run_permission(request),

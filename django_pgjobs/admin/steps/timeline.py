@@ -24,6 +24,7 @@ from ...observability.jobs.steps import topics_of, unread_messages
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.markup import short_class, shorten
+from ..common.pagers import Paged, Pager
 from .actions import REDRIVE_FROM, SEND, StepAction
 
 #: A job can have a thousand large values. Read those up to this size, and show their beginnings.
@@ -79,8 +80,8 @@ class Row:
         return self.is_step and self.at <= instant and is_open
 
 
-def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
-    """Return a job's steps in order, then its unread messages."""
+def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
+    """Return a job's steps in order, then a page of its unread messages."""
     shows = may_see_payloads(request)
     rows = []
     steps = (
@@ -101,13 +102,15 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
     unread = (
         unread_messages(job)
         .annotate(stored=_stored("payload", shows=shows))
-        .order_by("sent_at")
+        .order_by("sent_at", "name")
         .values_list("sent_at", "sent_as", "name", "stored")
     )
-    return rows + [
+    messages = Pager(request, _MESSAGES_SHOWN, "messages").read(unread)
+    rows += [
         Row(at, sent_as, _("message"), _("unread"), "pending", _text_of(job, name, stored))
-        for at, sent_as, name, stored in unread[:_MESSAGES_SHOWN]
+        for at, sent_as, name, stored in messages
     ]
+    return messages.with_rows(rows)
 
 
 def action_url(request: HttpRequest, job: BaseJob, action: StepAction, step: str = "") -> str:

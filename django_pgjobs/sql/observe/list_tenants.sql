@@ -9,6 +9,7 @@
 -- default_weight  int          the weight of a tenant without settings
 -- target          interval     the target of a queue that sets none
 -- limit           int          at least 1
+-- skipped         int          the number of tenants on earlier pages
 -- tenants         bigint[]     only these tenants; null for all
 --
 -- Returns one row per tenant; see TenantRow for the columns. `per_minute`, `usual_wait` and `usual_run` are null
@@ -165,6 +166,7 @@ chosen AS (
     ORDER BY tenant.first_at,
         tenant.tenant_id
     LIMIT %(limit)s::integer
+    OFFSET %(skipped)s::integer
 )
 SELECT chosen.tenant_id,
     waiting.oldest_at,

@@ -1,7 +1,8 @@
 -- list_workers: list the workers and their running jobs, unresponsive workers first.
 --
 -- unresponsive_after  interval  the time without a heartbeat after which a worker is unresponsive
--- limit         int       at least 1
+-- limit               int       at least 1
+-- skipped             int       the number of workers on earlier pages
 --
 -- Returns one row per worker; see WorkerRow for the columns. Those about its longest job and its leases are null
 -- if it has no jobs.
@@ -41,5 +42,7 @@ LEFT JOIN held ON held.locked_by = worker.worker_id
 GROUP BY worker.worker_id
 ORDER BY is_unresponsive DESC,
     worker.hostname,
-    worker.pid
+    worker.pid,
+    worker.worker_id
 LIMIT %(limit)s::integer
+OFFSET %(skipped)s::integer

@@ -9,6 +9,7 @@
 -- most         int          count only this many of each group's latest attempts
 -- bars         int          the number of time buckets in `trend`
 -- limit        int          return only this many of the most frequent groups
+-- skipped      int          the number of groups on earlier pages
 --
 -- However many attempts have failed, it reads only `most` rows per group, plus a few.
 --
@@ -49,8 +50,9 @@ counted AS MATERIALIZED (
     ) AS part
     GROUP BY kinds.fingerprint
     ORDER BY count DESC,
-        kinds.fingerprint
+        kinds.fingerprint COLLATE "C"
     LIMIT %(limit)s::integer
+    OFFSET %(skipped)s::integer
 )
 SELECT counted.fingerprint,
     newest.error_class,

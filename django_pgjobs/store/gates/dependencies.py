@@ -96,19 +96,6 @@ class EndedParent:
 
 
 @dataclass(frozen=True, slots=True)
-class Relative:
-    """A job's neighbor in the dependency graph: a parent (job or batch) or a dependent.
-
-    ``wants`` is the outcome that is required of the parent: success, failure or end.
-    """
-
-    id: int
-    is_batch: bool
-    is_parent: bool
-    wants: str
-
-
-@dataclass(frozen=True, slots=True)
 class BatchProgress:
     """The number of jobs in a batch that are unfinished, and that are in each final state.
 
@@ -267,12 +254,6 @@ def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
     parents = fetch_rows(connection, "dependencies/read_parents", {"job_id": job_id}, EndedParent)
     # A job can depend on the same parent both directly and through the parent's batch.
     return sorted({parent.id: parent for parent in parents}.values(), key=attrgetter("id"))
-
-
-def list_relatives(connection: Executor, job_id: int, *, limit: int) -> list[Relative]:
-    """Return the parents and dependents of a job. See sql/dependencies/list_relatives.sql."""
-    params = {"job_id": job_id, "limit": limit}
-    return fetch_rows(connection, "dependencies/list_relatives", params, Relative)
 
 
 def insert_batch(connection: Executor, *, name: str) -> int:

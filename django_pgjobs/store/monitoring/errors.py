@@ -134,6 +134,7 @@ def read_error_groups(
     tenants: Collection[int] | None = None,
     bars: int = BARS,
     limit: int,
+    skipped: int = 0,
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
@@ -150,6 +151,7 @@ def read_error_groups(
         "most": _COUNT_AT_MOST,
         "bars": bars,
         "limit": limit,
+        "skipped": skipped,
     }
     return fetch_rows(connection, "observe/read_error_groups", params, ErrorGroup)
 

@@ -8,7 +8,8 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ...conf.values import PgJobsSettings
-from ..execute import Executor, JobId, fetch_rows, run
+from ...gate_names import LIMIT
+from ..execute import Executor, JobId, fetch_rows, fetch_values, run
 from ..history import CLOCK_SKEW
 from .queues import TARGET
 from .transactions import read_now
@@ -220,15 +221,19 @@ class StepRow:
 
 
 def list_workers(
-    connection: Executor, *, unresponsive_after: timedelta, limit: int
+    connection: Executor, *, unresponsive_after: timedelta, limit: int, skipped: int = 0
 ) -> list[WorkerRow]:
     """Return the workers, unresponsive ones first. See sql/observe/list_workers.sql."""
-    params = {"unresponsive_after": unresponsive_after, "limit": limit}
+    params = {"unresponsive_after": unresponsive_after, "limit": limit, "skipped": skipped}
     return fetch_rows(connection, "observe/list_workers", params, WorkerRow)
 
 
 def list_tenants(
-    connection: Executor, settings: PgJobsSettings, tenants: Collection[int] | None = None
+    connection: Executor,
+    settings: PgJobsSettings,
+    tenants: Collection[int] | None = None,
+    *,
+    skipped: int = 0,
 ) -> list[TenantRow]:
     """Return the tenants with jobs, longest waiting first. See sql/observe/list_tenants.sql.
 
@@ -246,8 +251,15 @@ def list_tenants(
         "sampled": _SAMPLED,
         "default_weight": settings.default_quota_weight,
         "limit": TENANTS_AT_MOST,
+        "skipped": skipped,
     }
     return fetch_rows(connection, "observe/list_tenants", params, TenantRow)
+
+
+def list_past_tenants(connection: Executor, *, after: int, limit: int) -> list[int]:
+    """Return the tenants that have finished jobs. See sql/observe/list_past_tenants.sql."""
+    params = {"after_tenant": after, "limit": limit}
+    return fetch_values(connection, "observe/list_past_tenants", params)
 
 
 def list_runs(connection: Executor, schedule_ids: Sequence[int], *, limit: int) -> list[RunRow]:
@@ -256,9 +268,27 @@ def list_runs(connection: Executor, schedule_ids: Sequence[int], *, limit: int) 
     return fetch_rows(connection, "observe/list_runs", params, RunRow)
 
 
-def list_limits(connection: Executor, *, walked: int, counted: int, limit: int) -> list[LimitRow]:
-    """Return the limits by key, the busiest first. See sql/observe/list_limits.sql."""
-    params = {"walked": walked, "counted": counted, "limit": limit}
+def list_limits(
+    connection: Executor,
+    ranges: Sequence[tuple[str, str]],
+    *,
+    walked: int,
+    counted: int,
+    limit: int,
+    skipped: int,
+) -> list[LimitRow]:
+    """Return the limits by key, the busiest first. See sql/observe/list_limits.sql.
+
+    Each of ``ranges`` has the first ``NAME/KEY`` to include, and the first to leave out.
+    """
+    params = {
+        "starts": [LIMIT + start for start, _end in ranges],
+        "ends": [LIMIT + end for _start, end in ranges],
+        "walked": walked,
+        "counted": counted,
+        "limit": limit,
+        "skipped": skipped,
+    }
     return fetch_rows(connection, "observe/list_limits", params, LimitRow)
 
 
@@ -267,9 +297,12 @@ def list_outcomes(connection: Executor, names: Sequence[str]) -> list[BreakerHou
     return fetch_rows(connection, "observe/list_outcomes", {"names": list(names)}, BreakerHour)
 
 
-def find_open_batches(connection: Executor, *, walked: int, limit: int) -> dict[int, datetime]:
+def find_open_batches(
+    connection: Executor, *, before: int, walked: int, limit: int
+) -> dict[int, datetime | None]:
     """Return when each unfinished batch was created. See sql/observe/find_open_batches.sql."""
-    return dict(run(connection, "observe/find_open_batches", {"walked": walked, "limit": limit}))
+    params = {"before": before, "walked": walked, "limit": limit}
+    return dict(run(connection, "observe/find_open_batches", params))
 
 
 def list_batches(

@@ -1,0 +1,132 @@
+"""The page of one tenant: its failed and recent jobs, events, schedules and limits.
+
+Each section needs the permission of the list that it is taken from.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils import timezone
+from django.utils.translation import gettext as _
+
+from ..administration.access.tenants import is_own, tenants_of
+from ..conf import get_settings
+from ..models import CronSchedule, Limit, Quota, TenantConfig
+from ..states import JobStatus
+from .common.base import LinkedAdmin, may_see_payloads
+from .common.links import admin_url
+from .common.pagers import Pager
+from .common.tenant_names import names_of, tenant_in
+from .common.timeouts import with_timeout
+from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
+from .jobs.columns import COLUMNS, EVENT_JOBS, Column
+from .jobs.facts import read_facts
+from .jobs.filters import JobFilter
+from .jobs.list_page import TITLES, read_page_in_time, rows_of
+from .jobs.lists import BY_STATUS
+from .jobs.paging import Page, read_page
+from .jobs.tables import visible_jobs, visible_rows
+from .schedules.list_page import read_schedules
+from .tenant_pages import settings_url
+
+#: Rows per section.
+_SHOWN: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """The first jobs of the list at ``url``. ``found`` is None if the query timed out."""
+
+    title: str
+    url: str
+    found: Page | None
+    columns: tuple[Column, ...]
+    rows: list[Any]
+
+
+def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Show the tenant in ``?tenant=``, whether or not it has settings or jobs."""
+    if not page.has_view_permission(request):
+        raise PermissionDenied
+    tenant = tenant_in(request.GET.get("tenant", ""))
+    if tenant is None:
+        return HttpResponseRedirect(admin_url(request, "tenantconfig"))
+    if not is_own(request.user, tenant):
+        raise Http404
+    name = names_of([tenant]).get(tenant)
+    return page.render(
+        request,
+        "pgjobs/tenant.html",
+        title=f"{name} ({tenant})" if name else _("Tenant %(id)s") % {"id": tenant},
+        tenant=tenant,
+        sections=list(_read_jobs(page, request, tenant)),
+        **_read_schedules(page, request, tenant),
+        **_read_limits(page, request, tenant),
+    )
+
+
+def _read_jobs(page: LinkedAdmin, request: HttpRequest, tenant: int) -> Iterator[Section]:
+    jobs = visible_jobs(page.admin_site, request)
+    if not jobs:
+        return
+    shows = may_see_payloads(request)
+    url = partial(admin_url, request, next(iter(jobs))._meta.model_name, tenant=tenant)
+    own = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
+    for status in (JobStatus.DEAD, JobStatus.FAILED, None):
+        if status is None or BY_STATUS[status].model in jobs:
+            title = TITLES[status] if status else _("Recent jobs")
+            found = read_page_in_time(jobs, status, own, None, _SHOWN)
+            yield _section_of(request, title, url(status=status), found, status)
+    # Most tenants have no events, so a full scan would usually be in vain.
+    events = JobFilter(own.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
+    found = with_timeout(
+        lambda: read_page(jobs, None, events, position=None, size=_SHOWN, is_short=True)
+    )
+    if get_settings().outbox or (found and found.jobs):
+        yield _section_of(
+            request, _("Events and webhooks"), url(q="django_pgjobs.outbox"), found, None
+        )
+
+
+def _section_of(
+    request: HttpRequest, title: str, url: str, found: Page | None, status: JobStatus | None
+) -> Section:
+    jobs = found.jobs if found else []
+    shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
+    read = partial(read_facts, jobs, shows_payloads=shows, is_limited=is_limited)
+    rows = rows_of(request, jobs, status, with_timeout(read)) if jobs else []
+    return Section(title, url, found, COLUMNS[status], rows)
+
+
+def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
+    rows = visible_rows(page.admin_site, request, CronSchedule)
+    if rows is None:
+        return {}
+    pager = Pager(request, _SHOWN, "schedules")
+    return {
+        "sees_schedules": True,
+        "schedules": with_timeout(partial(read_schedules, rows.filter(tenant_id=tenant), pager)),
+        "zone": timezone.get_current_timezone_name(),
+    }
+
+
+def _read_limits(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:
+    row = page.get_queryset(request).filter(pk=tenant).first()
+    may_edit = (
+        page.has_change_permission(request, row) if row else page.has_add_permission(request)
+    )
+    quotas = visible_rows(page.admin_site, request, Quota)
+    sees_limits = visible_rows(page.admin_site, request, Limit) is not None
+    return {
+        "config": row or TenantConfig(quota_weight=get_settings().default_quota_weight),
+        "settings_url": settings_url(request, tenant, row is not None) if may_edit else "",
+        "quotas": () if quotas is None else quotas.filter(tenant_id=tenant),
+        "limits": with_timeout(lambda: read_limits_of(request, tenant)) if sees_limits else (),
+        "counted": COUNT_AT_MOST,
+    }

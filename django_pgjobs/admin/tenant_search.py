@@ -1,0 +1,100 @@
+"""Finding a tenant by name or id.
+
+There is no table of tenants, and the project only maps ids to names. So a search collects the ids
+that have jobs, schedules or settings, and compares their names.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils.translation import gettext as _
+
+from ..administration.access.tenants import is_own, tenants_of
+from ..conf import get_connection, get_settings
+from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
+from ..shards import shard_of_tenant
+from ..store.monitoring.lists import list_past_tenants
+from .common.base import BIGINT, LinkedAdmin
+from .common.keysets import EXAMINED_AT_MOST
+from .common.pagers import search_text
+from .common.shards import ask_available_shards, shard_down_message, with_shard
+from .common.tabs import tenant_url
+from .common.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
+from .common.timeouts import with_timeout
+
+#: Tenants per page.
+_PAGE: Final = 100
+
+#: Tenants per statement on the history, where each costs an index lookup in every partition.
+_AT_ONCE: Final = 250
+
+
+def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """List the tenants that match ``?q=``, or open the only one. An empty search matches all."""
+    if not page.has_view_permission(request):
+        raise PermissionDenied
+    text, after = search_text(request), tenant_in(request.GET.get("after", ""))
+    lacks_names = bool(text) and get_settings().tenant_names is None
+    found: list[int] = []
+    end = None
+    if not (lacks_names or text.isdecimal()):
+        found, end = _search(request, text, BIGINT.start if after is None else after)
+    if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
+        found = list(dict.fromkeys([by_id, *found]))
+    urls = {one: with_shard(tenant_url(request, one), shard_of_tenant(one)) for one in found}
+    if text and len(found) == 1 and after is None and end is None:
+        return HttpResponseRedirect(urls[found[0]])
+    names = names_of(found)
+    return page.render(
+        request,
+        "pgjobs/tenant_search.html",
+        title=_("Search tenants") if text else _("All tenants"),
+        text=text,
+        rows=[(tenant, names.get(tenant, ""), url) for tenant, url in urls.items()],
+        end=end,
+        is_full=len(found) >= _PAGE,
+        lacks_names=lacks_names,
+    )
+
+
+def _search(request: HttpRequest, text: str, after: int) -> tuple[list[int], int | None]:
+    """Return a page of matches, and the id after which the search continues, if it does."""
+    most = SEARCHED_AT_MOST if text else _PAGE
+    known = sorted(one for one in _known_tenants(request, after, most + 1) if one and one > after)
+    found = find_named(known[:most], text) if text else known[:most]
+    if len(found) > _PAGE:
+        return found[:_PAGE], found[_PAGE - 1]
+    return found, known[most - 1] if len(known) > most else None
+
+
+def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:
+    """Return at least the next ``limit`` of the user's tenants, from all shards."""
+    if (own := tenants_of(request.user)) is not None:
+        return set(own)
+    answers, down = ask_available_shards(lambda: with_timeout(partial(_read_ids, after, limit)))
+    for alias in down:
+        messages.warning(request, shard_down_message(alias))
+    if None in answers.values():
+        messages.warning(request, _("The search timed out. Search by the tenant's id instead."))
+    return {tenant for ids in answers.values() for tenant in ids or ()}
+
+
+def _read_ids(after: int, limit: int) -> set[int]:
+    # No index of the unfinished jobs starts with the tenant.
+    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
+    ids = set(newest[:EXAMINED_AT_MOST])
+    for model in (TenantConfig, CronSchedule, Quota):
+        rows = model.objects.filter(tenant_id__gt=after).exclude(tenant_id=0).order_by("tenant_id")
+        ids.update(rows.values_list("tenant_id", flat=True).distinct()[:limit])
+    for _start in range(0, limit, _AT_ONCE):
+        past = list_past_tenants(get_connection(), after=after, limit=_AT_ONCE)
+        ids.update(past)
+        if len(past) < _AT_ONCE:
+            break
+        after = past[-1]
+    return ids
