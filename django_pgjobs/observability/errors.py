@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Final
 
 from ..conf import get_connection
-from ..definitions.attempts.errors import family_of
+from ..definitions.attempts.errors import families_of
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
 
@@ -63,5 +63,5 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     ``dead`` is the group's current count of recently dead jobs. ``muted`` maps each fingerprint
     that was muted in this release to its count at that time.
     """
-    before = muted.get(fingerprint or "", muted.get(family_of(fingerprint or "")))
+    before = next((muted[one] for one in families_of(fingerprint or "") if one in muted), None)
     return before is not None and dead < _TIMES_AS_MANY * max(before, 1)

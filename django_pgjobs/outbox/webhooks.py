@@ -180,9 +180,11 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     message = f"The response was {response.status} {response.reason or ''}".rstrip() + "."
     if response.status == _GONE:
         return Cancel(message)
-    if response.status in _LATER and (pause := _pause_of(response)):
-        return Retry(message, delay=pause)
-    return EventRefused(message)
+    pause = _pause_of(response) if response.status in _LATER else None
+    error = Retry(message, delay=pause) if pause else EventRefused(message)
+    # Each status code gets its own fingerprint.
+    vars(error)["status_code"] = response.status
+    return error
 
 
 def _pause_of(response: urllib3.BaseHTTPResponse) -> timedelta | None:

@@ -213,6 +213,10 @@ def test_a_useless_retry_after_gets_the_usual_backoff(send, receiver, header):
     assert first_attempt(job).error_class.endswith("EventRefused")
 
 
+def test_each_status_code_is_another_error(send):
+    assert first_attempt(send(400)).fingerprint != first_attempt(send(401)).fingerprint
+
+
 def test_a_410_response_cancels_the_event(send):
     job = send(410)
 

@@ -9,9 +9,10 @@ import itertools
 import os
 import re
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import asgiref
 
@@ -36,6 +37,20 @@ BETWEEN: Final = tuple(
 )
 
 _DIGITS: Final = 16
+
+#: A fingerprint that ends in an HTTP status code.
+_WITH_STATUS: Final = re.compile(r"(?:[0-9a-f]{16}|[0-9a-f]{22})([345][0-9]{2})")
+
+_UNSUCCESSFUL: Final = range(300, 600)
+
+#: Where the errors of HTTP clients and of the SDKs built on them keep the status code.
+_STATUS_READERS: Final[tuple[Callable[[Any], object], ...]] = (
+    lambda error: error.status_code,
+    lambda error: error.status,
+    lambda error: error.http_status,
+    lambda error: error.response.status_code,
+    lambda error: error.response["ResponseMetadata"]["HTTPStatusCode"],
+)
 
 _LINE_NUMBER: Final = re.compile(r"\bline \d+")
 _VARYING: Final = re.compile(r"0x[0-9a-fA-F]+|\d+")
@@ -86,8 +101,8 @@ def fingerprint_of(error: BaseException) -> str:
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
 
-    It has 16 digits, and six more if the class has digits in its path, like ``Http404``. The first
-    16 ignore those digits, so they equal the fingerprint that older releases stored and muted.
+    It has 16 digits, and six more if the class has digits in its path, like ``Http404``. An HTTP
+    error's status code comes last. So it begins with what older releases stored and muted.
     """
     every = traceback.extract_tb(error.__traceback__)
     frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
@@ -96,12 +111,30 @@ def fingerprint_of(error: BaseException) -> str:
     kind = class_path(error)
     text = "\n".join([kind, *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    return _hash(text)[:_DIGITS] + (_hash(kind)[:6] if _VARYING.search(kind) else "")
+    variant = _hash(kind)[:6] if _VARYING.search(kind) else ""
+    return _hash(text)[:_DIGITS] + variant + _http_status_of(error)
 
 
-def family_of(fingerprint: str) -> str:
-    """Return the fingerprint that an error has when the digits in its class are ignored."""
-    return fingerprint[:_DIGITS]
+def _http_status_of(error: BaseException) -> str:
+    """Return the HTTP status code of an error, or of one that led to it; empty if none has one."""
+    for one, read in itertools.product(chain_of(error), _STATUS_READERS):
+        # The attribute may be missing, or a property that raises anything.
+        with suppress(Exception):
+            if isinstance(status := read(one), int) and status in _UNSUCCESSFUL:
+                return str(int(status))
+    return ""
+
+
+def http_status_in(fingerprint: str) -> str:
+    """Return the HTTP status code that a fingerprint ends in; empty if it has none."""
+    match = _WITH_STATUS.fullmatch(fingerprint)
+    return match[1] if match else ""
+
+
+def families_of(fingerprint: str) -> list[str]:
+    """Return a fingerprint, and then the broader ones that older releases gave its error."""
+    without_status = fingerprint.removesuffix(http_status_in(fingerprint))
+    return list(dict.fromkeys([fingerprint, without_status, fingerprint[:_DIGITS]]))
 
 
 def _hash(text: str) -> str:

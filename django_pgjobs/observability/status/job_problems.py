@@ -10,6 +10,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
+from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...exceptions import MigrationPending, StorageUnavailable
 from ...store.monitoring.errors import DeadJobs, RefusedJobs
@@ -178,9 +179,10 @@ def _late_queue(queue: QueueState, age: timedelta) -> Problem:
     )
 
 
-def error_name(error_class: str | None) -> str:
-    """Return the name of an exception class without its module."""
-    return (error_class or _("unknown error")).rpartition(".")[2]
+def error_name(error_class: str | None, fingerprint: str | None = None) -> str:
+    """Return the name of an exception class without its module, and any HTTP status code."""
+    name = (error_class or _("unknown error")).rpartition(".")[2]
+    return f"{name} {http_status_in(fingerprint or '')}".rstrip()
 
 
 def in_release(release: str) -> str:
@@ -206,7 +208,8 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         "%(jobs)s %(name)s jobs are dead: %(error)s.",
         jobs.jobs,
     )
-    count, error = counted(jobs.jobs, has_more=jobs.has_more), error_name(jobs.error_class)
+    count = counted(jobs.jobs, has_more=jobs.has_more)
+    error = error_name(jobs.error_class, jobs.fingerprint)
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}

@@ -65,7 +65,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         failures.jobs,
     )
     name = failures.job_name
-    values = {"name": name, "error": error_name(failures.error_class)}
+    values = {"name": name, "error": error_name(failures.error_class, failures.fingerprint)}
     return describe(
         text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},

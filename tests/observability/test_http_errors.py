@@ -1,0 +1,52 @@
+"""HTTP errors with different status codes are different errors."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from types import SimpleNamespace
+
+import pytest
+
+from django_pgjobs.definitions.attempts.errors import fingerprint_of
+from django_pgjobs.operations import mute_error, unmute_error
+from tests import factories
+from tests.observability.backlogs import problems_of, set_up_site
+
+
+def error(name="ApiError", **attributes):
+    return type(name, (Exception,), attributes)()
+
+
+@pytest.mark.parametrize(
+    ("attributes", "suffix"),
+    [
+        ({"status_code": 401}, "401"),
+        ({"status": HTTPStatus.UNAUTHORIZED}, "401"),
+        ({"http_status": 401}, "401"),
+        ({"status": "failed", "response": SimpleNamespace(status_code=401)}, "401"),
+        ({"response": {"ResponseMetadata": {"HTTPStatusCode": 503}}}, "503"),
+        ({"__cause__": error(status=429)}, "429"),
+        ({"response": None}, ""),
+        ({"status": 137}, ""),
+        ({"status": property(lambda self: 1 / 0)}, ""),
+    ],
+)
+def test_the_status_code_extends_the_fingerprint(attributes, suffix):
+    assert fingerprint_of(error(**attributes)) == fingerprint_of(error()) + suffix
+
+
+@pytest.mark.parametrize("name", ["S3Error", "ApiError"])
+def test_a_mute_covers_one_status_code_and_an_older_one_all(connection, name):
+    set_up_site(connection)
+    bad_input, outage, stored = (fingerprint_of(error(name, status=n)) for n in (400, 401, None))
+    for fingerprint in (bad_input, outage):
+        factories.dead_job(fingerprint=fingerprint)
+
+    mute_error(bad_input)
+    assert ["401" in one.text for one in problems_of(connection)] == [True]
+
+    mute_error(stored)
+    assert problems_of(connection) == []
+
+    unmute_error(bad_input)
+    assert len(problems_of(connection)) == 2
