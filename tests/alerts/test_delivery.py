@@ -6,6 +6,7 @@ import threading
 from datetime import UTC, datetime, timedelta
 from io import StringIO
 
+import django
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
@@ -219,6 +220,22 @@ def test_the_test_alert_uses_every_channel_and_names_the_one_that_fails(watch, w
 
     assert (len(mailoutbox), web.pings) == (1, ["/ping"])
     assert web.url not in str(raised.value)
+
+
+@pytest.mark.parametrize("name", ["console", "dummy", "locmem", "smtp"])
+def test_the_test_alert_names_a_backend_that_delivers_nothing(settings, smtp, name):
+    settings.PGJOBS = {"ALERT_EMAILS": ["ops@example.com"]}
+    backend, output = f"django.core.mail.backends.{name}.EmailBackend", StringIO()
+    if django.VERSION >= (6, 1):
+        options = {"host": "127.0.0.1", "port": smtp.port} if name == "smtp" else {}
+        settings.MAILERS = {"default": {"BACKEND": backend, "OPTIONS": options}}
+    else:
+        settings.EMAIL_BACKEND = backend
+        settings.EMAIL_HOST, settings.EMAIL_PORT = "127.0.0.1", smtp.port
+
+    call_command("pgjobs_test_alert", stdout=output, stderr=StringIO())
+
+    assert ("email: sent" if name == "smtp" else backend) in output.getvalue()
 
 
 def test_the_test_alert_needs_a_channel():

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
+from typing import Any, Final
 from uuid import uuid4
 
+import django
+from django.conf import settings as project
 from django.core.management.base import CommandError
 
 from ...alerts import Alert
@@ -14,6 +16,12 @@ from ...alerts.channels import channels_of, request
 from ...alerts.couriers import DEADLINE, start_call
 from ...conf import get_settings
 from ..shard_command import PrintingCommand
+
+#: Django's backends for development and tests, which accept every message and deliver none.
+_LOCAL_BACKENDS: Final = frozenset(
+    f"django.core.mail.backends.{name}.EmailBackend"
+    for name in ("console", "dummy", "filebased", "locmem")
+)
 
 
 class Command(PrintingCommand):
@@ -48,6 +56,17 @@ class Command(PrintingCommand):
             except Exception as error:
                 failures.append(f"{name}: {type(error).__name__}: {str(error) or 'no response'}")
             else:
-                self.stdout.write(f"{name}: sent")
+                self.stdout.write(f"{name}: {_email_result() if name == 'email' else 'sent'}")
         if failures:
             raise CommandError("The test alert was not delivered. " + "; ".join(failures))
+
+
+def _email_result() -> str:
+    """Say what became of an email that the backend has accepted."""
+    if django.VERSION >= (6, 1) and (mailers := getattr(project, "MAILERS", None)):
+        setting, backend = "MAILERS['default']['BACKEND']", mailers["default"].get("BACKEND")
+    else:
+        setting, backend = "EMAIL_BACKEND", project.EMAIL_BACKEND
+    if backend in _LOCAL_BACKENDS:
+        return f"not delivered, because {setting} is {backend}. Use a backend that sends mail."
+    return "sent"
