@@ -38,6 +38,7 @@ a thread when the handler runs in an event loop.
 ``problem_started(sender, alert)``
     A problem has lasted long enough to alert on. It is sent once, by one of the worker and
     maintenance processes, in a background thread. ``alert`` is a ``django_pgjobs.alerts.Alert``.
+    If the problem escalates, it is sent again with the same ``alert.id`` and an ``escalated_at``.
 ``problem_ended(sender, alert)``
     That problem is over. ``alert.id`` is the same as when it started.
 """

@@ -1,4 +1,4 @@
-"""Alerts: one notification when a problem begins and one when it ends, without Prometheus."""
+"""Alerts: notifications when a problem begins, gets worse and ends, without Prometheus."""
 
 from __future__ import annotations
 

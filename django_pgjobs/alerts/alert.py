@@ -16,17 +16,19 @@ from ..conf import get_settings
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alert:
-    """The beginning or the end of a problem. It has no job arguments and no error messages.
+    """The beginning, escalation or end of a problem, without job arguments or error messages.
 
     Attributes:
-        id: identifies the incident. An alert and its recovery have the same one.
+        id: identifies the incident. An alert, its escalations and its recovery share it.
         kind: the kind of problem, which is never translated.
-        text: what is wrong, in one sentence. A recovery repeats it.
-        detail: the cause and the remedy. Empty in a recovery.
+        text: what is wrong, in one sentence. A recovery describes the problem at its worst.
+        detail: the cause and the remedy. In a recovery, the total of lost jobs if ``text``
+            counts fewer, and otherwise empty.
         is_error: False for a warning.
         database: the alias of the database, or shard, that has the problem.
-        started_at: when the problem was first seen, or an unresponsive worker last.
+        started_at: when the problem began or, if that is unknown, was first seen.
         ended_at: when it was last seen; None unless this is a recovery.
+        escalated_at: when it was found to have grown or returned; None unless this reports that.
     """
 
     id: str
@@ -37,6 +39,7 @@ class Alert:
     database: str
     started_at: datetime
     ended_at: datetime | None = None
+    escalated_at: datetime | None = None
 
     @property
     def site(self) -> str:

@@ -67,8 +67,8 @@ def _wording(alert: Alert) -> tuple[str, str]:
     """Return the title and the body of a message."""
     text = f"{alert.database}: {alert.text}" if get_settings().shards else alert.text
     if alert.ended_at:
-        lasted = {"time": duration(alert.ended_at - alert.started_at)}
-        return _("Resolved: %(problem)s") % {"problem": text}, _("It lasted %(time)s.") % lasted
+        lasted = _("It lasted %(time)s.") % {"time": duration(alert.ended_at - alert.started_at)}
+        return _("Resolved: %(problem)s") % {"problem": text}, f"{lasted} {alert.detail}".rstrip()
     title = _("Error: %(problem)s") if alert.is_error else _("Warning: %(problem)s")
     return title % {"problem": text}, alert.detail
 

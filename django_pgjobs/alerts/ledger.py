@@ -5,6 +5,9 @@
     seen ── lasts 3 intervals ──> alerted ── gone for 6 intervals ──> recovered
       └── gone: forgotten            ^                                    │
                                      └── back within 360 intervals: its next recovery waits 90
+
+An alerted problem escalates 3 intervals after it has grown tenfold, or has lost another job after
+360 quiet intervals. See growth.py.
 """
 
 from __future__ import annotations
@@ -19,14 +22,19 @@ from hashlib import sha256
 from typing import Any, Final, Self
 from uuid import uuid4
 
+from django.utils.translation import gettext as _
+
+from ..observability.database.findings import grouped
 from ..observability.status.problems import Kind, Problem
 from .alert import Alert
+from .growth import Growth, parts_of
 
 #: The times of the diagram, in intervals. The first one outlasts a restart during a deploy.
 _BEGIN_AFTER: Final = 3
 _END_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
 _END_RELAPSE_AFTER: Final = 90
+_QUIET_SPELL: Final = 360
 
 #: A symptom may show before its cause does. For this many intervals, its alert covers both.
 _CAUSE_WITHIN: Final = 12
@@ -44,7 +52,9 @@ class Incident:
     """A problem that is being watched.
 
     Attributes:
-        alert: what was sent, without its detail; None until then.
+        alert: the first alert without its detail, and with the text of the peak; None until sent.
+        peak: the size of the largest problem so far.
+        growth: None before the alert, or if an older release has stored the incident.
         symptoms: the keys of the problems that it has caused.
         sequels: the keys of the problems that continue it, and so get no alert of their own.
     """
@@ -53,6 +63,8 @@ class Incident:
     seen_at: datetime
     is_relapse: bool = False
     alert: Alert | None = None
+    peak: int = 0
+    growth: Growth | None = None
     symptoms: list[str] = field(default_factory=list)
     sequels: list[str] = field(default_factory=list)
 
@@ -63,6 +75,7 @@ class Delivery:
 
     alert: Alert
     channels: list[str]
+    queued_at: datetime | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -88,16 +101,14 @@ class Ledger:
         database: str,
         is_urgent: bool = False,
     ) -> list[Alert]:
-        """Record the result of a check, and return the alerts and recoveries that are due.
+        """Record the result of a check, and return the alerts, escalations and recoveries due.
 
         Args:
             problems: the causes that are not muted. Only these begin an alert.
             ongoing: the keys of everything that is still wrong. These don't end.
             is_urgent: whether to alert without waiting to see if the problems last.
         """
-        causes: dict[str, Problem] = {}
-        for problem in sorted(problems, key=lambda one: one.grace):
-            causes.setdefault(_key_of(problem), problem)
+        causes = {key: group[0] for key, group in _by_key(problems).items()}
         present = {*causes, *map(_hashed, ongoing)}
         for one in self.incidents.values():
             if one.alert and (sequels := present.intersection(one.sequels)):
@@ -119,7 +130,7 @@ class Ledger:
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
                 alerts.append(_alert_of(problem, incident, database))
                 incident.alert = dataclasses.replace(alerts[-1], detail="")
-        return alerts
+        return alerts + self._escalate(problems, now, interval)
 
     def resume(self, now: datetime, interval: timedelta) -> None:
         """Forget the problems without an alert from before an outage, which may have ended."""
@@ -155,24 +166,38 @@ class Ledger:
         )
         return age >= (_BEGIN_AFTER + (_END_AFTER if is_aftermath else 0)) * interval
 
+    def _escalate(
+        self, problems: Sequence[Problem], now: datetime, interval: timedelta
+    ) -> list[Alert]:
+        alerts, alike = [], _by_key(problems)
+        for key, incident in self.incidents.items():
+            own = [one for part in (key, *incident.sequels) for one in alike.pop(part, ())]
+            # The size of a problem that is muted, or has become a symptom, is unknown, not zero.
+            if own or incident.seen_at < now:
+                alerts += _follow(incident, own, now, interval)
+        return alerts
+
     def _end(self, now: datetime, interval: timedelta) -> list[Alert]:
         recoveries = []
         for key, one in list(self.incidents.items()):
             quiet = (_END_RELAPSE_AFTER if one.is_relapse else _END_AFTER) * interval
             if one.alert and now - one.seen_at >= quiet:
-                recoveries.append(dataclasses.replace(one.alert, ended_at=one.seen_at))
+                recoveries.append(_recovery_of(one, one.alert))
                 self.recovered[key] = now
                 del self.incidents[key]
         return recoveries
 
     def add(self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime) -> None:
         """Queue alerts for delivery, and drop those that are delivered or too old."""
-        self.deliveries += [Delivery(alert=alert, channels=list(channels)) for alert in alerts]
+        self.deliveries += [
+            Delivery(alert=alert, channels=list(channels), queued_at=now) for alert in alerts
+        ]
         self.deliveries = [
             one
             for one in self.deliveries
             if one.channels
-            and now - (one.alert.ended_at or one.alert.started_at) < _DELIVER_WITHIN
+            and now - (one.queued_at or one.alert.ended_at or one.alert.started_at)
+            < _DELIVER_WITHIN
         ][-_MOST_UNDELIVERED:]
 
     def to_json(self) -> str:
@@ -202,6 +227,8 @@ def _build(record: Any, stored: dict[str, Any]) -> Any:
     for name, value in values.items():
         if value and name == "alert":
             values[name] = _build(Alert, value)
+        elif value and name == "growth":
+            values[name] = _build(Growth, value)
         elif value and name.endswith("_at"):
             values[name] = datetime.fromisoformat(value)
     return record(**values)
@@ -215,11 +242,60 @@ def _key_of(problem: Problem) -> str:
     return _hashed(problem.alert_key or problem.key)
 
 
-def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
-    text, detail, started_at = problem.text, problem.detail, incident.started_at
-    if problem.kind is Kind.UNRESPONSIVE_WORKER and problem.age:
-        # Only one check may see it. The bound leaves time for the delivery.
-        started_at = incident.seen_at - min(problem.age, _DELIVER_WITHIN / 2)
+def _by_key(problems: Sequence[Problem]) -> dict[str, list[Problem]]:
+    """Group the problems that share an alert, the shortest grace first."""
+    alike: dict[str, list[Problem]] = {}
+    for problem in sorted(problems, key=lambda one: one.grace):
+        alike.setdefault(_key_of(problem), []).append(problem)
+    return alike
+
+
+def _follow(
+    incident: Incident, problems: Sequence[Problem], now: datetime, interval: timedelta
+) -> list[Alert]:
+    """Record the size of an alerted incident, and return its escalation if one is due."""
+    if incident.alert is None:
+        return []
+    growth = incident.growth or Growth(alerted_at=now, active_at=now)
+    growth.measure(problems, now, _QUIET_SPELL * interval)
+    if incident.growth is None:
+        incident.growth = growth
+        growth.note_alert(now)
+    if not problems:
+        return []
+    keys = {one.key for one in problems}
+    largest_first = sorted(parts_of(problems), key=lambda one: -one.size)
+    main = next(one for one in largest_first if one.key in keys)
+    text, detail = _redacted(main)
+    if main.size > incident.peak:
+        incident.peak, incident.alert = main.size, dataclasses.replace(incident.alert, text=text)
+    if growth.worse_at is None or now - growth.worse_at < _BEGIN_AFTER * interval:
+        return []
+    sentences = [_("This problem has worsened since the last alert.")]
+    if largest_first[0] is not main:
+        sentences += [_("As a result:"), _redacted(largest_first[0])[0]]
+    growth.note_alert(now)
+    escalation = dataclasses.replace(
+        incident.alert,
+        text=text,
+        detail=" ".join([*sentences, detail]),
+        is_error=any(one.is_error for one in problems),
+        escalated_at=now,
+    )
+    return [escalation]
+
+
+def _recovery_of(incident: Incident, alert: Alert) -> Alert:
+    total = incident.growth.total_lost if incident.growth else 0
+    detail = _("Jobs affected in total: %(jobs)s.") % {"jobs": grouped(total)}
+    return dataclasses.replace(
+        alert, detail=detail if total > incident.peak else "", ended_at=incident.seen_at
+    )
+
+
+def _redacted(problem: Problem) -> tuple[str, str]:
+    """Return a problem's text and detail without the parts that come from arguments."""
+    text, detail = problem.text, problem.detail
     for value in sorted(filter(None, problem.private), key=len, reverse=True):
         if value.endswith("."):
             # A whole sentence is left out.
@@ -227,6 +303,13 @@ def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
         # Whole words only, or a key such as "e" would garble the sentence.
         pattern = rf"(?<!\w){re.escape(value)}(?!\w)"
         text, detail = re.sub(pattern, "…", text), re.sub(pattern, "…", detail)
+    return text, detail
+
+
+def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
+    text, detail = _redacted(problem)
+    # Most problems are only seen once they have outlasted a target.
+    age = problem.age or timedelta(0)
     return Alert(
         id=uuid4().hex,
         kind=str(problem.kind),
@@ -234,5 +317,5 @@ def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
         detail=detail,
         is_error=problem.is_error,
         database=database,
-        started_at=started_at,
+        started_at=min(incident.started_at, incident.seen_at - age),
     )

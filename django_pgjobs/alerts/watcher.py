@@ -88,7 +88,7 @@ class Watcher:
         self._other: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Ledger()
         self._failures = 0
-        self._check_at = self._heartbeat_at = 0.0
+        self._check_at = self._heartbeat_at = self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
         self._reconnected_at: float | None = None
 
@@ -187,13 +187,16 @@ class Watcher:
         self._check_at = monotonic() + self._seconds / 2
         self._reconnected_at = None
         if self._failures == 1:
+            self._failed_at = monotonic()
             logger.warning(
                 "Cannot check for alerts, will retry: %s database=%s",
                 first_line(error),
                 self._settings.database,
             )
         elif self._ledger is not None:
-            self._note(self._outages, [self._explain(error)], (), datetime.now(UTC))
+            age = timedelta(seconds=monotonic() - self._failed_at)
+            problem = replace(self._explain(error), age=age)
+            self._note(self._outages, [problem], (), datetime.now(UTC))
 
     def _explain(self, error: psycopg.Error) -> Problem:
         with suppress(psycopg.Error):
@@ -233,7 +236,8 @@ class Watcher:
 
 
 def _log(alert: Alert) -> None:
-    logger.info("problem %s: %s", "ended" if alert.ended_at else "started", alert.text)
+    event = "escalated" if alert.escalated_at else "started"
+    logger.info("problem %s: %s", "ended" if alert.ended_at else event, alert.text)
 
 
 def _log_heartbeat(call: Future[None]) -> None:

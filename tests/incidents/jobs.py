@@ -31,6 +31,19 @@ def invoice(*, is_affected: bool = True) -> None:
         raise KeyError("vat_rate")
 
 
+@job(max_attempts=1)
+def welcome() -> None:
+    if IS_BROKEN:
+        raise ConnectionError
+
+
+@job
+def import_rows(context: JobContext, *, rows: int) -> None:
+    for row in range(rows):
+        context.progress(row, rows)
+        time.sleep(0.1)
+
+
 @job(max_attempts=25)
 def sync() -> None:
     if IS_BROKEN:

@@ -122,13 +122,13 @@ class OnCall:
             f"%{name}",
         )
 
-    def recovered(self, *, completed: int, name: str = "") -> None:
+    def recovered(self, *, completed: int, name: str = "", escalations: int = 0) -> None:
         """Check that the work gets done, all is well, and the alert has its one recovery."""
         self.wait(lambda: self.count("completed", name) >= completed, f"{completed} jobs")
-        self.wait(lambda: self.site.subjects[1:], "a recovery")
+        self.wait(lambda: self.site.subjects[1 + escalations :], "a recovery")
         self.linger()
         print("emails:", *self.site.subjects, sep="\n  ")
         assert [one.text for one in self.browser.problems()] == []
         assert self.browser.page.select("#problems > li.pg-completed")
-        alert, *others = self.site.subjects
-        assert others == [f"Resolved: {alert.partition(': ')[2]}"]
+        are_recoveries = [one.startswith("Resolved: ") for one in self.site.subjects]
+        assert are_recoveries == [False] * (1 + escalations) + [True]

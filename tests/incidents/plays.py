@@ -45,6 +45,31 @@ def test_a_release_raises_in_jobs_with_25_attempts(on_call, worker):
     on_call.recovered(completed=30, name="sync")
 
 
+def test_an_outage_follows_one_dead_job(site, on_call, worker):
+    worker = on_call.deploy(worker, "2.0")
+    on_call.shell("welcome.enqueue()")
+    on_call.paged("welcome job is dead")
+
+    on_call.shell("enqueue_many([welcome.prepare() for _ in range(125)])")
+    on_call.wait(lambda: site.subjects[1:] and on_call.count("dead") == 126, "an escalation")
+    assert "welcome jobs are dead" in site.subjects[1]
+    on_call.deploy(worker, "2.1")
+    on_call.press(on_call.first_problem("126"), "Redrive…", reason="Fixed in 2.1", pace="all")
+
+    on_call.recovered(completed=126, name="welcome", escalations=1)
+    assert site.subjects[-1].startswith("Resolved: 126 ")
+
+
+def test_a_long_import_keeps_advancing(site, on_call, worker):
+    on_call.shell("enqueue_many([import_rows.prepare(rows=n) for n in [1] * 20 + [400]])")
+
+    def is_done():
+        assert (site.subjects, on_call.browser.problems()) == ([], [])
+        return on_call.count("completed", "import_rows") == 21
+
+    on_call.wait(is_done, "the import")
+
+
 def test_a_webhook_host_is_dead(on_call, worker):
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler, bind_and_activate=False) as host:
         # It refuses connections until it listens.

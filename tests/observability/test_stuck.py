@@ -358,6 +358,12 @@ class TestASchedule:
         assert (problem.key, problem.name) == (f"job:{name}", "digest")
         assert "former_names" in problem.detail
 
+    @pytest.mark.parametrize("owner", ["project", ""])
+    def test_that_a_rollback_left_behind_needs_migrate(self, site, owner):
+        factories.CronScheduleFactory(job_name=f"{noop.name}_new", owner=owner)
+
+        assert ("migrate" in problems_of(site)[0].detail) is bool(owner)
+
     def test_of_another_code_base_is_fine_until_a_worker_refuses_its_job(self, site):
         factories.CronScheduleFactory(job_name="other.digest")
         assert tree_of(site) == []

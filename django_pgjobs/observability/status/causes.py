@@ -63,6 +63,7 @@ def _summary(others: list[Problem], named: int) -> Problem:
         is_error=any(one.is_error for one in others),
         kind=others[0].kind,
         key=key_of(MORE, others[0].kind),
+        size=sum(one.size for one in others),
     )
 
 

@@ -54,6 +54,7 @@ def problems_of_queues(
             # The queues' counts can't be combined, because a tenant may use several.
             tenants=0 if unpaused[1:] else unpaused[0][0].tenants,
             age=max(age for _queue, age in unpaused),
+            size=sum(queue.pending for queue, _age in unpaused),
         )
         return
     for queue, age in unpaused:
@@ -84,6 +85,7 @@ def _of_queue(
         is_error=True,
         tenants=tenants,
         age=age,
+        size=queue.pending,
     )
 
 
@@ -225,6 +227,8 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         is_error=True,
         tenants=jobs.tenants,
         age=jobs.first_age,
+        size=jobs.jobs,
+        last_age=jobs.last_age,
     )
 
 
@@ -266,6 +270,7 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
         kind=Kind.UNAPPLIED_MIGRATION,
         is_error=True,
         age=max(jobs.age for jobs in waiting),
+        size=total,
     )
 
 
@@ -275,6 +280,8 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
         kind=Kind.UNAPPLIED_MIGRATION,
         key=key_of("job", jobs.job_name),
         cause=Kind.UNAPPLIED_MIGRATION,
+        # Its cause counts the jobs.
+        size=0,
         is_error=True,
         tenants=jobs.tenants,
     )
@@ -301,4 +308,5 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         is_error=True,
         tenants=jobs.tenants,
         age=jobs.age,
+        size=jobs.jobs,
     )

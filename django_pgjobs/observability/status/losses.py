@@ -133,6 +133,8 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
         is_error=True,
         tenants=jobs.tenants,
         age=jobs.first_age,
+        size=jobs.jobs,
+        last_age=jobs.last_age,
     )
 
 
@@ -161,5 +163,6 @@ def _dependents_problem(
         key=key if is_root else key_of("cancelled", first.job_name, key),
         cause="" if is_root else key,
         subject=Subject.CANCELLED_JOB,
+        size=count,
         job_id=origin.job_id if origin and is_root else first.job_id,
     )

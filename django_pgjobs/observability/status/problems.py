@@ -112,6 +112,8 @@ class Problem:
         private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
         grace: how long it may take to fix itself. Its alert waits at least that long.
         alert_key: shared by the problems that get one alert together; empty if it gets its own.
+        size: how many jobs, or other things, its text counts. Its alert escalates as that grows.
+        last_age: the time since it last lost a job, if known.
     """
 
     text: str
@@ -131,6 +133,8 @@ class Problem:
     sequels: tuple[str, ...] = ()
     grace: timedelta = timedelta(0)
     alert_key: str = ""
+    size: int = 1
+    last_age: timedelta | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)

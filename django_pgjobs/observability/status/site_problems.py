@@ -68,6 +68,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
             text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= OVERDUE_AT_MOST)},
             _("Check that a worker or the maintenance process is running, and read its log."),
             kind=Kind.OVERDUE_JOBS,
+            size=vitals.overdue,
             cause=Kind.MAINTENANCE,
         )
 
@@ -104,6 +105,7 @@ def unresponsive_worker_problem(
         name=worker.worker_id,
         tenants=worker.tenants,
         age=worker.silence,
+        size=worker.running,
     )
 
 
@@ -144,6 +146,7 @@ def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
         subject=Subject.SCHEDULE,
         name=schedules.names[0],
         age=schedules.age,
+        size=len(schedules.names),
     )
 
 
@@ -191,6 +194,7 @@ def _open_keys(
         subject=Subject.BREAKER,
         name=declared,
         age=max(key.changed_for for key in opened),
+        size=max(jobs, len(opened)),
     )
 
 
@@ -222,6 +226,7 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         name=breaker.name,
         tenants=held.tenants,
         age=breaker.changed_for,
+        size=max(held.jobs, 1),
     )
 
 

@@ -162,6 +162,7 @@ def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
         name=jobs.job_name,
         job_id=jobs.ids[0],
         age=jobs.age,
+        size=len(jobs.ids),
     )
 
 
