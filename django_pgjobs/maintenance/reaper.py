@@ -14,6 +14,7 @@ import psycopg
 from psycopg import errors
 
 from .. import signals
+from ..conf.releases import release_or_checksum
 from ..states import JobStatus
 from ..store.handlers import complete_committed_jobs
 from ..store.maintenance.upkeep import (
@@ -153,7 +154,8 @@ def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt])
         if attempt.status == JobStatus.DEAD
     )
     if counts:
-        add_statistics(connection, [Statistic(*key, 0.0, n, 0) for key, n in counts.items()])
+        statistics = [Statistic(*key, 0.0, n, 0) for key, n in counts.items()]
+        add_statistics(connection, statistics, release=release_or_checksum())
     ends = Counter((attempt.queue_name, attempt.status) for attempt in reaped)
     minutes = [
         MinuteCount(queue, failed=ends[queue, JobStatus.FAILED], dead=ends[queue, JobStatus.DEAD])

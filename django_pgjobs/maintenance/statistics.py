@@ -10,7 +10,12 @@ import psycopg
 
 from ..store.monitoring.minutes import prune_minutes, record_pending
 from ..store.monitoring.queues import read_queues
-from ..store.monitoring.statistics import merge_statistics, prune_job_periods
+from ..store.monitoring.statistics import (
+    PERIODS_KEPT,
+    merge_job_periods,
+    merge_statistics,
+    prune_job_periods,
+)
 from .service import Report
 
 #: Long enough to compare with the same hour of the previous day.
@@ -63,13 +68,14 @@ class StatisticsKeeper:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MinutePruner:
-    """Deletes the counts of queues and job names that are too old for any chart."""
+    """Deletes the counts that are too old for any chart, and merges older ones of job names."""
 
     interval: timedelta = timedelta(minutes=10)
     name: str = "minutes"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Remove one batch of each."""
+        """Process one batch of each."""
         minutes = prune_minutes(connection, kept=KEPT, limit=batch_size)
-        periods = prune_job_periods(connection, kept=KEPT, limit=batch_size)
-        return Report(is_full=max(minutes, periods) >= batch_size)
+        periods = prune_job_periods(connection, kept=PERIODS_KEPT, limit=batch_size)
+        merged = merge_job_periods(connection, after=KEPT, limit=batch_size)
+        return Report(is_full=max(minutes, periods, merged) >= batch_size)

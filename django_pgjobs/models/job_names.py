@@ -1,4 +1,4 @@
-"""Models of what is stored per job name: pauses, and the last day's statistics."""
+"""Models of what is stored per job name: pauses, and the last week's statistics."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ READ = """
     SELECT sum(pg_stat_get_xact_tuples_returned(oid))::bigint,
         sum(pg_stat_get_xact_tuples_returned(oid)) FILTER (WHERE relkind = 'r')::bigint
     FROM pg_class
-    WHERE relname ~ '^(jobs_active|jobs_completed|job_attempts|admin_audit_log)'
+    WHERE relname ~ '^(jobs_active|jobs_completed|job_attempts|admin_audit_log|pgjobs_job_periods)'
 """
 
 LOCKED = """
@@ -57,7 +57,9 @@ BUDGETS = {
     "errors": Budget(80_000, 2 * ALL),
     "tenants": Budget(120_000, RECENT),
     "names": Budget(110_000),
-    "name": Budget(110_000),
+    # The percentiles read up to 1,000 finished jobs of the last day or week.
+    "name": Budget(112_000, 3),
+    "name week": Budget(112_000, 9),
     "workers": Budget(200),
     "schedules": Budget(500, ALL),
     "limits": Budget(25_000),

@@ -100,7 +100,7 @@ def test_old_figures_are_deleted():
     measure(completed=1)
     age(hours=3)
     measure(completed=2)
-    age(hours=23)
+    age(days=6, hours=23)
 
     MinutePruner().run_once(connection, batch_size=10)
 

@@ -91,6 +91,8 @@ class Night:
             "job in a chain": f"activejob/{self.finished + 57}/change/",
             "names": "activejob/names/",
             "name": f"activejob/name/?job={JOBS['default']}",
+            "names slower": "activejob/names/?order=slower",
+            "name week": f"activejob/name/?job={JOBS['default']}&span=week",
             "name paused": f"activejob/name/?job={JOBS['exports']}",
             "errors": "jobattempt/errors/",
             "tenants": "tenantconfig/",

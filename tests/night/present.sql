@@ -26,7 +26,7 @@ FROM unnest({queues}::text[]) AS name, generate_series(0, least(1500, 60 * {days
 INSERT INTO pgjobs_job_periods (job_name, period, release, first_seen, completed, failed, dead, microseconds)
 SELECT name, period, CASE WHEN ago < 10 THEN '2.1' ELSE '2.0' END, period, 6000 + mod(ago * 937, 2700),
     mod(ago, 7) * CASE WHEN ago < 10 THEN 200 ELSE 3 END, (ago = 2)::int, CASE WHEN ago < 10 THEN 3e9 ELSE 1e9 END
-FROM unnest({names}::text[]) AS name, generate_series(0, 49) AS ago,
+FROM unnest({names}::text[]) AS name, generate_series(0, 335) AS ago,
     date_bin('30 min', now() - ago * interval '30 min', '2020-01-01T00:00Z') AS period;
 
 INSERT INTO pgjobs_job_pauses (job_name, job_names, paused_by, pause_reason, paused_until)

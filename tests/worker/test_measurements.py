@@ -8,7 +8,9 @@ from datetime import timedelta
 import psycopg
 import pytest
 
+from django_pgjobs.conf.releases import release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner, PendingSampler, StatisticsKeeper
+from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.monitoring.minutes import (
     MinuteCount,
@@ -168,3 +170,9 @@ def test_maintenance_deletes_counts_older_than_a_day(connection):
     MinutePruner().run_once(connection, batch_size=10)
 
     assert connection.execute("SELECT count(*) FROM queue_minutes").fetchone() == (2,)
+
+
+def test_an_unnamed_release_is_recorded_as_a_checksum(connection, attempts):
+    measured(attempts, COMPLETED, DIED).write(connection)
+
+    assert JobPeriod.objects.get().release == release_or_checksum() != ""

@@ -1,4 +1,4 @@
-"""What the jobs of each name did in the last 24 hours, and how many are unfinished.
+"""What the jobs of each name did in the last day or week, and how many are unfinished.
 
 Workers count attempts per job name and half hour, so the size of the history doesn't matter. Those
 counts cover all jobs. For a user who may see only some, the newest of their jobs are counted.
@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from math import ceil
 from typing import Any, Final, Self
 
-from django.db.models import Case, Count, Min, Q, QuerySet, Sum, TextField, Value, When
+from django.db.models import Case, Count, Q, QuerySet, Sum, TextField, Value, When
 from django.db.models.functions import Cast
 
 from ...conf import get_connection
@@ -19,18 +20,44 @@ from ...models.job_names import JobPeriod
 from ...models.steps import is_waiting
 from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
+from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
 from ...store.monitoring.transactions import read_now
 from ..jobs.lists import Suspension
 
-#: As in sql/finish/add_statistics.sql.
-PERIOD: Final = timedelta(minutes=30)
-PERIODS: Final = 48
-
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
-_RELEASES_AT_MOST: Final = 20
+
+#: Percentiles come from this many jobs of the history: the workers' histograms are too coarse.
+_TIMED_AT_MOST: Final = 1_000
 
 #: The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
 _UNFINISHED_AT_MOST: Final = 50_000
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """The time that a page covers: a number of periods, the last of which is still running."""
+
+    period: timedelta
+    periods: int
+
+    def read_start(self) -> datetime:
+        """Return the start of the first period, aligned as in sql/fragments/periods.sql."""
+        now = read_now(get_connection()).astimezone(UTC)
+        running = (now - datetime(2020, 1, 1, tzinfo=UTC)) % self.period
+        return now - running - (self.periods - 1) * self.period
+
+    def end_of(self, since: datetime) -> datetime:
+        """Return the end of the last period."""
+        return since + self.periods * self.period
+
+    def index_of(self, time: datetime, since: datetime) -> int:
+        """Return the index of a time's period. Without USE_TZ, the time is naive and local."""
+        return min((time.astimezone(UTC) - since) // self.period, self.periods - 1)
+
+
+#: The period is that of sql/finish/add_statistics.sql.
+DAY: Final = Span(timedelta(minutes=30), 48)
+WEEK: Final = Span(MERGED_PERIOD, PERIODS_KEPT // MERGED_PERIOD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +73,11 @@ class Figures:
         return type(self)(*(getattr(self, name) + getattr(other, name) for name in _COUNTS))
 
     @property
+    def attempts(self) -> int:
+        """The attempts that completed or failed."""
+        return self.completed + self.failed
+
+    @property
     def run_time(self) -> timedelta | None:
         """The mean run time of the completed jobs."""
         if not self.completed:
@@ -55,13 +87,12 @@ class Figures:
     @property
     def failed_percent(self) -> float | None:
         """The share of attempts that failed."""
-        attempts = self.completed + self.failed
-        return 100 * self.failed / attempts if attempts else None
+        return 100 * self.failed / self.attempts if self.attempts else None
 
 
 @dataclass(frozen=True, slots=True)
-class Day:
-    """The figures of the last 24 hours, by job name or by the index of the period.
+class Activity:
+    """The figures of a span, by job name or by the index of the period.
 
     Attributes:
         since: the start of the first period.
@@ -74,38 +105,45 @@ class Day:
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
-    """A release, when it first ran a job name, and what the attempts on it did."""
+class Percentiles:
+    """The median and the 95th percentile of the run times of a number of jobs."""
 
-    name: str
-    first_seen: datetime
-    figures: Figures
+    jobs: int
+    median: timedelta
+    p95: timedelta
 
 
-def read_day(name: str | None, visible: QuerySet[Any] | None) -> Day:
+def read_activity(name: str | None, visible: QuerySet[Any] | None, span: Span) -> Activity:
     """Return the figures of one job name by period or, without a name, the totals by name.
 
     ``visible`` is the finished jobs that the user may see, or None if they may see all.
     """
-    now = read_now(get_connection())
-    since = now - (now - datetime(2020, 1, 1, tzinfo=UTC)) % PERIOD - (PERIODS - 1) * PERIOD
+    since = span.read_start()
     if visible is not None:
-        return _count_history(
-            visible if name is None else visible.filter(job_name=name), name, since
-        )
+        return _count_history(visible, name, span, since)
     periods = JobPeriod.objects.filter(period__gte=since)
     if name is None:
-        return Day(since, {key: one for (key,), one in _sum(periods.values_list("job_name"))})
-    sums = _sum(periods.filter(job_name=name).values_list("period"))
-    return Day(since, {index_of(period, since): one for (period,), one in sums})
+        totals = sum_figures(periods.values_list("job_name"))
+        return Activity(since, {key: one for (key,), one in totals})
+    figures: defaultdict[int, Figures] = defaultdict(Figures)
+    for (period,), one in sum_figures(periods.filter(job_name=name).values_list("period")):
+        figures[span.index_of(period, since)] += one
+    return Activity(since, dict(figures))
 
 
-def read_releases(name: str, since: datetime) -> list[Release]:
-    """Return the latest releases that have run jobs with a name since then, the newest first."""
-    periods = JobPeriod.objects.filter(job_name=name, period__gte=since).exclude(release="")
-    releases = periods.values_list("release").annotate(first=Min("first_seen")).order_by("-first")
-    sums = _sum(releases, most=_RELEASES_AT_MOST)
-    return [Release(release, first, one) for (release, first), one in sums]
+def read_percentiles(name: str, visible: QuerySet[Any], span: Span) -> Percentiles | None:
+    """Time the completed jobs among the newest finished ones. Return None if there are none."""
+    newest = _newest(visible, name, span, span.read_start())
+    rows = newest.values_list("status", "locked_at", "completed_at")[:_TIMED_AT_MOST]
+    times = sorted(
+        finished - started
+        for status, started, finished in rows
+        if status == JobStatus.COMPLETED and started
+    )
+    if not times:
+        return None
+    median, p95 = (times[ceil(len(times) * percent / 100) - 1] for percent in (50, 95))
+    return Percentiles(len(times), median, p95)
 
 
 def count_unfinished(
@@ -125,27 +163,27 @@ def count_unfinished(
     return dict(counts), bool(too_old)
 
 
-def index_of(time: datetime, since: datetime) -> int:
-    """Return the index of the period that a time is in. Without USE_TZ, it is naive and local."""
-    return min((time.astimezone(UTC) - since) // PERIOD, PERIODS - 1)
-
-
-def _sum(groups: QuerySet[Any], most: int = COUNT_AT_MOST) -> list[tuple[Any, Figures]]:
-    rows = groups.annotate(**{f"all_{name}": Sum(name) for name in _COUNTS})[:most]
+def sum_figures(groups: QuerySet[Any]) -> list[tuple[Any, Figures]]:
+    """Return each group of a ``values_list`` of periods with its figures."""
+    rows = groups.annotate(**{f"all_{name}": Sum(name) for name in _COUNTS})
     return [(row[: -len(_COUNTS)], Figures(*row[-len(_COUNTS) :])) for row in rows]
 
 
-def _count_history(jobs: QuerySet[Any], name: str | None, since: datetime) -> Day:
+def _newest(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) -> QuerySet[Any]:
+    recent = jobs.filter(completed_at__gte=since, completed_at__lt=span.end_of(since))
+    return (recent if name is None else recent.filter(job_name=name)).order_by("-pk")
+
+
+def _count_history(jobs: QuerySet[Any], name: str | None, span: Span, since: datetime) -> Activity:
     """Count the newest finished jobs. Their failed attempts count when the job finished."""
-    recent = jobs.filter(completed_at__gte=since, completed_at__lt=since + PERIODS * PERIOD)
     columns = ("job_name", "status", "attempt", "locked_at", "completed_at")
-    rows = list(recent.order_by("-pk").values_list(*columns)[:COUNT_AT_MOST])
+    rows = list(_newest(jobs, name, span, since).values_list(*columns)[:COUNT_AT_MOST])
     figures: defaultdict[Any, Figures] = defaultdict(Figures)
     for job_name, status, attempts, started, finished in rows:
-        key = job_name if name is None else index_of(finished, since)
+        key = job_name if name is None else span.index_of(finished, since)
         if status == JobStatus.COMPLETED:
             took = (finished - (started or finished)) // timedelta(microseconds=1)
             figures[key] += Figures(completed=1, failed=max(attempts - 1, 0), microseconds=took)
         elif status == JobStatus.DEAD:
             figures[key] += Figures(failed=attempts, dead=1)
-    return Day(since, dict(figures), is_cut=len(rows) >= COUNT_AT_MOST)
+    return Activity(since, dict(figures), is_cut=len(rows) >= COUNT_AT_MOST)

@@ -1,4 +1,4 @@
-"""The list of job names, and the page of one: its last 24 hours, and what can be done with it."""
+"""The list of job names, and the page of one: its recent figures, and what can be done with it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
+from django.db.models import QuerySet
 from django.http import Http404, HttpRequest, HttpResponse
 from django.utils import timezone
 from django.utils.translation import gettext as _
@@ -25,23 +26,30 @@ from ...store.pauses import JobPauseState, read_job_pauses
 from ..common.base import LinkedAdmin
 from ..common.charts import sparkline
 from ..common.links import admin_url
+from ..common.pagers import Pager, search_text
 from ..common.timeouts import cached, with_timeout
 from ..confirmations.bulk import MOVE
 from ..jobs.lists import Suspension
 from ..jobs.tables import is_narrowed, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
 from .figures import (
-    PERIOD,
-    PERIODS,
-    Day,
+    DAY,
+    WEEK,
+    Activity,
     Figures,
+    Span,
     count_unfinished,
-    index_of,
-    read_day,
-    read_releases,
+    read_activity,
+    read_percentiles,
 )
+from .releases import Change, read_changes, read_deploys, read_releases
 
-_NAMES_AT_MOST: Final = 1_000
+_PAGE: Final = 100
+_RELEASES_AT_MOST: Final = 20
+
+#: The values of ``?order=`` that sort by the change since the previous release.
+_SLOWER: Final = "slower"
+_FAILING: Final = "failing"
 
 #: The width of a bar in the charts, including its gap.
 _STEP: Final = 16
@@ -53,20 +61,27 @@ class Sources:
 
     Attributes:
         unfinished: the counts by name and status, and whether there are more.
+        history: the finished jobs that the user may see.
         sees_all: whether the user may see every job, and therefore what all tenants share.
     """
 
-    day: Day | None
+    activity: Activity | None
     unfinished: tuple[dict[str, Counter[str]], bool] | None
     pauses: dict[str, JobPauseState]
-    sees_history: bool
+    history: QuerySet[Any] | None
     sees_all: bool
+
+    @property
+    def sees_releases(self) -> bool:
+        """Whether the user may see the figures by release, which cover all tenants."""
+        return self.sees_all and self.history is not None
 
     def context(self) -> dict[str, Any]:
         """Return the template context that both pages need."""
         return {
-            "day": self.day,
-            "sees_history": self.sees_history,
+            "day": self.activity,
+            "sees_history": self.history is not None,
+            "sees_releases": self.sees_releases,
             "sees_all": self.sees_all,
             "is_counted": self.unfinished is not None,
             "more": "+" if self.unfinished and self.unfinished[1] else "",
@@ -78,14 +93,19 @@ class Sources:
 
 
 def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
-    """List the names of registered, unfinished and recently finished jobs, the busiest first."""
+    """List the names of registered, unfinished and recently finished jobs."""
     if not page.has_view_permission(request):
         raise PermissionDenied
-    found = _read(page, request, None)
-    totals = found.day.figures if found.day else {}
+    found = _read(page, request, None, DAY)
+    text, order = search_text(request), request.GET.get("order", "")
+    if order not in {_SLOWER, _FAILING} or not found.sees_releases:
+        order = ""
+    changes = _changes(request, found, None) if order else {}
+    totals = found.activity.figures if found.activity else {}
     names = {
         *(definition.name for definition in registry),
         *totals,
+        *(changes or ()),
         *(found.unfinished[0] if found.unfinished else ()),
         *(pause.job_name for pause in found.pauses.values() if found.sees_all),
     }
@@ -98,16 +118,26 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
             "is_registered": name in registry,
         }
         for name in sorted(names)
+        if text.casefold() in name.casefold()
     ]
-    rows.sort(
-        key=lambda row: -row["figures"].completed - row["figures"].failed - row["unfinished"]
-    )
+    rows.sort(key=lambda row: row["figures"].attempts + row["unfinished"], reverse=True)
+    if order:
+        rows.sort(key=lambda row: _rank((changes or {}).get(row["name"]), order), reverse=True)
+    shown = Pager(request, _PAGE).read(rows)
+    if not order:
+        changes = _changes(request, found, [row["name"] for row in shown])
+    for row in shown:
+        row["change"] = (changes or {}).get(row["name"])
     return page.render(
         request,
         "pgjobs/job_names.html",
         title=_("Job names"),
         parents=(),
-        rows=rows[:_NAMES_AT_MOST],
+        rows=shown,
+        text=text,
+        order=order,
+        is_compared=changes is not None,
+        has_changes=bool(changes),
         page_of_name=admin_url(request, "activejob", "name"),
         enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", "enqueue"),
         **found.context(),
@@ -121,7 +151,8 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         raise PermissionDenied
     if not is_text(name, MAX_NAME_BYTES):
         raise Http404
-    found = _read(page, request, name)
+    span = WEEK if request.GET.get("span") == "week" else DAY
+    found = _read(page, request, name, span)
     counts, pause = found.counts_of(name), found.pauses.get(name)
     now = timezone.now()
     return page.render(
@@ -147,11 +178,29 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         errors=may(request.user, "django_pgjobs.view_jobattempt")
         and admin_url(request, "jobattempt", "errors", job=name),
         **found.context(),
-        **(_charts(name, found.day, has_releases=found.sees_all) if found.day else {}),
+        is_week=span is WEEK,
+        **_trends(name, found, span),
     )
 
 
-def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
+def _changes(
+    request: HttpRequest, found: Sources, names: list[str] | None
+) -> dict[str, Change] | None:
+    if not found.sees_releases:
+        return {}
+    return cached(request, lambda: read_changes(names), "job name changes", names)
+
+
+def _rank(change: Change | None, order: str) -> tuple[bool, bool, float]:
+    """Rank a change with few samples below all that have enough."""
+    if change is None:
+        return False, False, 0
+    if order == _SLOWER:
+        return True, not change.has_few_runs, change.slowdown
+    return True, not change.has_few_attempts, change.failure_rise
+
+
+def _read(page: LinkedAdmin, request: HttpRequest, name: str | None, span: Span) -> Sources:
     tables = visible_jobs(page.admin_site, request)
     active, history = tables[ActiveJob], tables.get(CompletedJob)
     sees_all = tenants_of(request.user) is None and not any(
@@ -160,12 +209,14 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
     key = ("job names", name, None if sees_all else request.user.pk)
     pauses = read_job_pauses(get_connection())
     return Sources(
-        day=None
+        activity=None
         if history is None
-        else cached(request, lambda: read_day(name, None if sees_all else history), "day", key),
+        else cached(
+            request, lambda: read_activity(name, None if sees_all else history, span), span, key
+        ),
         unfinished=cached(request, lambda: count_unfinished(name, active), "unfinished", key),
         pauses={one: pause for pause in pauses for one in pause.job_names},
-        sees_history=history is not None,
+        history=history,
         sees_all=sees_all,
     )
 
@@ -192,24 +243,39 @@ def _url(request: HttpRequest, page: str, name: str, **query: str) -> str:
     return admin_url(request, "activejob", page, job=name, **query)
 
 
-def _charts(name: str, day: Day, *, has_releases: bool) -> dict[str, Any]:
-    periods = [day.figures.get(index, Figures()) for index in range(PERIODS)]
+def _trends(name: str, found: Sources, span: Span) -> dict[str, Any]:
+    activity, history = found.activity, found.history
+    if activity is None or history is None:
+        return {}
+    releases = (
+        with_timeout(lambda: _releases(name, activity, span)) if found.sees_releases else None
+    )
+    return {
+        "percentiles": with_timeout(lambda: read_percentiles(name, history, span)),
+        **_charts(activity, span),
+        **(releases or {"releases": [], "marks": ""}),
+    }
+
+
+def _releases(name: str, activity: Activity, span: Span) -> dict[str, Any]:
+    deploys = {span.index_of(time, activity.since) for time in read_deploys(name)}
+    return {
+        "releases": read_releases([name]).get(name, [])[:_RELEASES_AT_MOST],
+        "marks": "".join(f"M{_STEP * index} 0V96" for index in sorted(deploys) if index >= 0),
+    }
+
+
+def _charts(activity: Activity, span: Span) -> dict[str, Any]:
+    periods = [activity.figures.get(index, Figures()) for index in range(span.periods)]
     completed = [one.completed for one in periods]
+    failed = [one.failed for one in periods]
     times = [one.run_time or timedelta(0) for one in periods]
     microseconds = [time // timedelta(microseconds=1) for time in times]
-    releases = (with_timeout(lambda: read_releases(name, day.since)) if has_releases else []) or []
     return {
         "total": sum(periods, Figures()),
-        "counts_chart": sparkline(
-            completed, [one.failed for one in periods], height=96, step=_STEP
-        ),
+        "counts_chart": sparkline(completed, failed, height=96, step=_STEP),
         "times_chart": sparkline(microseconds, (), height=64, step=_STEP),
-        "busiest": max(completed),
+        "busiest": max(completed + failed),
         "slowest": max(times),
-        "until": day.since + PERIODS * PERIOD,
-        "releases": releases,
-        # The oldest release was already there when these figures began.
-        "marks": "".join(
-            f"M{_STEP * index_of(release.first_seen, day.since)} 0V96" for release in releases[:-1]
-        ),
+        "until": span.end_of(activity.since),
     }

@@ -119,7 +119,7 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         "since": now - timedelta(hours=1),
         "until": now,
         "chart": _chart_of(row.hour) if row and row.hour else None,
-        "busiest": max(row.hour.completed) if row and row.hour else 0,
+        "busiest": max(*row.hour.completed, *failures_of(row.hour)) if row and row.hour else 0,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": seen.keys(),
         **{section: with_timeout(read) for section, read in seen.items()},

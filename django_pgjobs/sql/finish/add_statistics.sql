@@ -27,7 +27,7 @@ periods AS (
     INSERT INTO pgjobs_job_periods AS known
         (job_name, period, release, first_seen, completed, failed, dead, microseconds)
     SELECT given.job_name,
-        date_bin('30 minutes', statement_timestamp(), '2020-01-01 00:00:00+00'),
+        @period_of(statement_timestamp(), '30 minutes'),
         %(release)s::text,
         statement_timestamp(),
         coalesce(sum(given.count) FILTER (WHERE given.kind = 'completed'), 0),

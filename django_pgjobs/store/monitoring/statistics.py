@@ -17,6 +17,10 @@ BOUNDS: Final = (
     *(60.0, 300.0, 900.0, 3600.0, inf),
 )
 
+#: How long the counts of job names are kept, and the length of their periods after the first day.
+PERIODS_KEPT: Final = timedelta(days=7)
+MERGED_PERIOD: Final = timedelta(hours=6)
+
 #: Takes the place of the outcome for a suspension, which is stored as a snooze.
 SUSPENDED: Final = "suspended"
 
@@ -46,8 +50,13 @@ class Statistic:
     microseconds: int
 
 
-def add_statistics(connection: Executor, statistics: Sequence[Statistic]) -> None:
-    """Append what a process has measured. See sql/finish/add_statistics.sql."""
+def add_statistics(
+    connection: Executor, statistics: Sequence[Statistic], *, release: str = ""
+) -> None:
+    """Append what a process has measured. See sql/finish/add_statistics.sql.
+
+    ``release`` defaults to the one that the project names.
+    """
     params = {
         "kinds": [one.kind for one in statistics],
         "queues": [one.queue_name for one in statistics],
@@ -55,7 +64,7 @@ def add_statistics(connection: Executor, statistics: Sequence[Statistic]) -> Non
         "bounds": [float(one.bound) for one in statistics],
         "counts": [one.count for one in statistics],
         "microseconds": [one.microseconds for one in statistics],
-        "release": get_settings().current_release,
+        "release": release or get_settings().current_release,
     }
     execute(connection, "finish/add_statistics", params)
 
@@ -71,6 +80,12 @@ def merge_statistics(connection: Executor, *, limit: int) -> int:
     See sql/maintain/merge_statistics.sql.
     """
     return len(fetch_values(connection, "maintain/merge_statistics", {"limit": limit}))
+
+
+def merge_job_periods(connection: Executor, *, after: timedelta, limit: int) -> int:
+    """Merge old counts of job names; return how many. See sql/job_names/merge_job_periods.sql."""
+    params = {"after": after, "length": MERGED_PERIOD, "limit": limit}
+    return len(fetch_values(connection, "job_names/merge_job_periods", params))
 
 
 def prune_job_periods(connection: Executor, *, kept: timedelta, limit: int) -> int:

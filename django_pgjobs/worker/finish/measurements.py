@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import psycopg
 
+from ...conf.releases import release_or_checksum
 from ...states import JobStatus, Outcome
 from ...store.claim import ClaimedJob
 from ...store.monitoring.minutes import MinuteCount, count_minute
@@ -64,6 +65,7 @@ class Measurements:
     """Measurements of a worker since its last heartbeat. Thread-safe."""
 
     def __init__(self) -> None:
+        self._release = release_or_checksum()
         self._lock = threading.Lock()
         self._minutes: Counter[tuple[str, str]] = Counter()
         self._times: defaultdict[_Key, _Times] = defaultdict(_Times)
@@ -109,7 +111,7 @@ class Measurements:
             counts, self._counts = self._counts, Counter()
         self._unwritten += _statistics_of(times, counts)
         if self._unwritten:
-            add_statistics(connection, self._unwritten)
+            add_statistics(connection, self._unwritten, release=self._release)
             self._unwritten = []
 
     def _write_minutes(self, connection: psycopg.Connection[Any]) -> None:
