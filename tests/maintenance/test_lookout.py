@@ -6,12 +6,16 @@ from datetime import timedelta
 
 import pytest
 
+from django_pgjobs.maintenance.bloat.epochs import CLAIMS_PER_EPOCH
+from django_pgjobs.maintenance.bloat.waiting_floor import NO_FLOOR
 from django_pgjobs.maintenance.lookout import LONGEST_SLEEP
 from django_pgjobs.store.gates.admission import record_changes
+from django_pgjobs.store.maintenance.epochs import read_epochs
 from tests import factories
 
 from .ticks import (
     WORK,
+    count_claims,
     dependent_of,
     each_case,
     end_unrecorded,
@@ -64,6 +68,42 @@ def test_work_that_only_waits_costs_one_statement_per_tick(ticks):
     assert sent.pop("find_maintenance_work") == 60
     assert sent.total() <= 65, sent
     assert not sent.keys() & {"review_waits", "list_blocked_gates", "stage_jobs", "read_epochs"}
+
+
+@pytest.mark.parametrize(
+    ("service", "statement"), [("epochs", "read_epochs"), ("gate changes", "take_changes")]
+)
+def test_a_few_ordinary_jobs_do_not_wake_a_service(ticks, service, statement):
+    ticks.fall_asleep(service)
+    sent = []
+
+    for _ in range(10):
+        factories.running_job()
+        count_claims(5)
+        sent.append(ticks.run(1)[statement])
+
+    # The count of claims may pass a round number, which wakes the epochs for one tick.
+    assert sent.count(0) >= 8
+
+
+def test_the_waiting_floor_rises_without_further_claims(ticks, connect):
+    report, writer = connect(), connect()
+    ticks.fall_asleep("epochs")
+
+    def floor_after(seconds):
+        ticks.run(seconds)
+        return read_epochs(ticks.session.connection).waiting_floor
+
+    with report.transaction():
+        report.execute("SELECT pg_current_xact_id()")
+        count_claims(501)
+        assert floor_after(3) == NO_FLOOR
+        with writer.transaction():
+            writer.execute("LOCK jobs_active IN ROW EXCLUSIVE MODE")
+            count_claims(CLAIMS_PER_EPOCH)
+            assert floor_after(6) > NO_FLOOR
+        # The end of the writer lowers it for a moment.
+        assert floor_after(6) > NO_FLOOR
 
 
 def test_every_frequent_service_sleeps_and_has_a_case(ticks):

@@ -145,6 +145,14 @@ def send_message():
     insert_message(connections[get_settings().database], factories.scheduled_job().id, "m", "1")
 
 
+def count_claims(claims):
+    sql("SELECT nextval('jobs_fence') FROM generate_series(1, %s)", claims)
+
+
+def keep_epoch():
+    sql("INSERT INTO kept_epochs (epoch) SELECT last_value FROM jobs_epoch")
+
+
 _END_PARENT = "DELETE FROM jobs_active WHERE status = 'scheduled'"
 _END_PAUSE = "UPDATE queue_config SET paused_until = now()"
 _CLAIM = "SELECT nextval('jobs_fence'), nextval('jobs_fence')"
@@ -176,7 +184,8 @@ WORK = {
     ("gate changes", "record"): (None, "INSERT INTO pgjobs_gate_changes (gate) VALUES ('job 1')"),
     ("gate changes", "permit"): (None, "INSERT INTO job_seats VALUES ('limit bank', 1, 1, 1)"),
     ("gate changes", "limit"): (factories.LimitFactory, "UPDATE limits SET at_a_time = 2"),
-    ("gate changes", "claim"): (None, _CLAIM),
+    ("gate changes", "claim with a blocked job"): (lambda: blocked("limit bank"), _CLAIM),
+    ("gate changes", "claim with a workflow"): (lambda: waiter_of(watched_parent()), _CLAIM),
     ("gates", "limit"): (None, lambda: blocked("limit bank")),
     ("gates", "group"): (None, lambda: blocked("group 0/a", group_key="a")),
     ("gates", "superseded"): (None, lambda: blocked("key superseded")),
@@ -191,7 +200,9 @@ WORK = {
         "INSERT INTO bulk_acts (id, act, asked_by, reason, wanted, total, until_id) "
         "VALUES (1, 'cancel', 'anna', '', '{}', 0, 0)",
     ),
-    ("epochs", "claim"): (None, _CLAIM),
+    ("epochs", "many claims"): (None, lambda: count_claims(501)),
+    ("epochs", "claim with a kept epoch"): (keep_epoch, _CLAIM),
+    ("epochs", "restored running row"): (None, lambda: factories.running_job(epoch=77)),
     ("epochs", "restored row"): (None, lambda: factories.pending_job(epoch=77)),
     ("epochs", "pending"): (None, "SELECT setval('jobs_epoch', 9)"),
     ("epochs", "running"): (None, "SELECT setval('jobs_running_epoch', 9)"),

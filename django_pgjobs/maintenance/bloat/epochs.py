@@ -62,6 +62,7 @@ class EpochKeeper:
             after.epoch_low < after.epoch
             or after.running_epoch_low < after.running_epoch
             or after.waiting_floor > NO_FLOOR
+            or self._waiting.is_rising
             or self._pending.has_late_writers
         )
         return Report(

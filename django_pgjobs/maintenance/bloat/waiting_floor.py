@@ -39,6 +39,11 @@ class WaitingFloor:
         """Set the initial count."""
         self._check_at = self.claims_per_epoch
 
+    @property
+    def is_rising(self) -> bool:
+        """Whether a new floor is waiting for open transactions to end."""
+        return self._wanted is not None
+
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
         """Raise or lower the floor if needed."""
         is_pinned = self._age.is_pinned(epochs)
@@ -47,7 +52,9 @@ class WaitingFloor:
             not is_pinned or epochs.has_future_floor or self._is_written(connection)
         ):
             set_waiting_floor(connection, floor=NO_FLOOR)
-            self._wanted, self._late, self._check_at = None, frozenset(), 1
+            self._wanted, self._late = None, frozenset()
+            # Dead entries that remain need a new floor now: a few claims don't wake the service.
+            self._check_at = 0 if is_pinned else 1
         elif self._wanted is not None:
             self._raise(connection, epochs, self._wanted)
         elif claims >= self._check_at:
