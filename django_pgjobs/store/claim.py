@@ -76,6 +76,8 @@ class Claim:
         sole_tenant: The only tenant with pending jobs, or None.
         is_truncated: There may be more tenants than were walked.
         capped: The walked tenants that have a cap.
+        is_drained: The claim is known to have left no pending job in its queue.
+        next_due: If so, the time until the first waiting job of any queue is due, if there is one.
     """
 
     jobs: list[ClaimedJob]
@@ -86,6 +88,8 @@ class Claim:
     sole_tenant: int | None
     is_truncated: bool
     capped: list[int]
+    is_drained: bool = False
+    next_due: timedelta | None = None
 
     @property
     def has_room(self) -> bool:
@@ -175,18 +179,20 @@ def claim_jobs_of_tenant(
         "lease": lease,
         "now": now,
     }
-    jobs, (is_alone, is_capped) = _read(
+    jobs, (served, is_alone, is_capped, is_drained, next_due) = _read(
         run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
     )
     claim = Claim(
         jobs=jobs,
-        last_tenant=tenant_id,
+        last_tenant=served,
         carry=0,
         reach=0.0,
         mean_weight=None,
-        sole_tenant=tenant_id if is_alone else None,
+        sole_tenant=served if is_alone else None,
         is_truncated=not is_alone,
-        capped=[tenant_id] if is_capped else [],
+        capped=[served] if is_capped else [],
+        is_drained=is_drained,
+        next_due=next_due,
     )
     return _with_caps(claim)
 

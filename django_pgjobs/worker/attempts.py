@@ -19,7 +19,7 @@ from ..definitions.definition import JobDefinition
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
-from ..store.finish import AttemptOutcome, EndedJob
+from ..store.finish import AttemptOutcome, EndedJob, Ending
 from .capacity import Load
 
 
@@ -232,6 +232,8 @@ class AttemptsInFlight:
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
             self.note_below_caps({one.job.tenant_id for one in gone if one.job.is_capped})
+            # A retry may be due before the claimer's next poll.
+            self._is_woken |= any(isinstance(one.outcome, Ending) for one in gone)
 
     def give_up(self, attempt: Attempt) -> None:
         """Leave an attempt to the reaper. It may have run, so it must not pass for an orphan."""

@@ -80,7 +80,9 @@ class WorkFinder:
     def stage(self, now: datetime | None) -> bool:
         """Make the jobs pending that are due by ``now``. Return whether there were any."""
         result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
-        self._note_next_job(result.next_due)
+        self.note_next_job(result.next_due)
+        if result.staged:
+            self.context.order.expect_any()
         longest = self.context.stretch(STAGE_EVERY, trips=CHECK_EVERY_TRIPS)
         self._stage_at = monotonic() + max(STAGE_EVERY, min(longest, self.due_in()))
         return result.staged > 0
@@ -90,13 +92,17 @@ class WorkFinder:
         connection, order = self.context.session.connection, self.context.order
         queues, unpaused, next_due = poll_queues(connection, limit=_MAX_POLLED)
         if len(queues) >= _MAX_POLLED:
+            order.expect_any()
             return True
-        self._note_next_job(next_due)
+        self.note_next_job(next_due)
         if self.discovers_queues:
             self._discover(queues)
+        for queue in unpaused:
+            order.note_refilled(queue)
         return self.due_in() == 0 or not order.served.isdisjoint(unpaused)
 
-    def _note_next_job(self, due_in: timedelta | None) -> None:
+    def note_next_job(self, due_in: timedelta | None) -> None:
+        """Set the timer for the first waiting job."""
         self._next_job_at = inf if due_in is None else monotonic() + due_in.total_seconds()
 
     def stage_if_due(self, now: datetime | None) -> None:

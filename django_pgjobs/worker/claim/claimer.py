@@ -48,7 +48,7 @@ class Claimer(ServiceThread):
         self._chores = chores
         self._on_empty = on_empty
         self._shard = context.settings.database
-        self._has_slept_through = False
+        self._has_slept = self._has_polled = False
         self.finder = finder
         self.now: datetime | None = None
 
@@ -60,6 +60,7 @@ class Claimer(ServiceThread):
     def note_notified(self, queue: str) -> None:
         """Handle a NOTIFY for ``queue``. An empty name means one may have been missed."""
         if not queue:
+            self._sleeper.poll_soon()
             self._context.in_flight.wake_claimer()
             return
         if queue not in self._context.order:
@@ -87,24 +88,55 @@ class Claimer(ServiceThread):
             self._sleeper.withdraw()
             self.finder.stage_if_due(self.now)
         elif jobs:
-            self.finder.stage_if_due(self.now)
-            self.finder.discover_if_due(force=until_empty)
-            if self._context.order.is_empty and not until_empty:
-                # These were the last jobs, and an empty claim would compete with their handlers.
-                self._pause()
+            self._continue_after_jobs()
         elif self._caps.needs_refill():
             # The claim may have skipped queues, so it does not prove that the worker is idle.
             self.finder.stage_if_due(self.now)
             self._pause()
         elif not (self.finder.stage(self.now) or self.finder.discover_if_due(force=until_empty)):
+            self._sleeper.note_polled()
             self._sleep_or_report_empty(had_none_in_flight=had_none_in_flight)
 
     def _is_still_idle(self) -> bool:
         """Poll if nothing has woken the worker. That is cheaper than a claim for each queue."""
-        is_quiet, self._has_slept_through = self._has_slept_through, False
-        # The wait consumes a wake-up that arrives just as it times out.
-        is_woken = self._stopping.is_set() or self._sleeper.notified or self._caps.needs_refill()
-        return is_quiet and not (is_woken or self._on_empty or self.finder.poll())
+        has_slept, self._has_slept = self._has_slept, False
+        is_woken = self._sleeper.notified or self._context.order.woken or self._caps.needs_refill()
+        if has_slept or is_woken:
+            self._has_polled = False
+        if not has_slept or is_woken or self._stopping.is_set() or self._on_empty:
+            return False
+        if not self._has_room() or (self.finder.due_in() == 0 and self.finder.stage(self.now)):
+            return False
+        has_work = self.finder.poll()
+        self._sleeper.note_polled()
+        self._has_polled = True
+        return not has_work
+
+    def _continue_after_jobs(self) -> None:
+        """Sleep if the claim has taken all the jobs there are, or else prepare for the next."""
+        order, until_empty = self._context.order, self._on_empty is not None
+        if order.expected is not None:
+            # The claim has drained its queue, and has read the time of the next waiting job.
+            self.finder.note_next_job(self._fetcher.walker.next_due)
+        if not self._is_keeping_up():
+            order.expect_any()
+            self.finder.stage_if_due(self.now)
+        self.finder.discover_if_due(force=until_empty)
+        if order.expected == set():
+            self._sleep()
+        elif order.is_empty and not until_empty:
+            # These were the last jobs, and an empty claim would compete with their handlers.
+            self._pause()
+
+    def _is_keeping_up(self) -> bool:
+        """Return whether the worker knows where its jobs are, and needs no empty claim."""
+        return (
+            self._context.order.expected is not None
+            # Otherwise it would not have learned of jobs in its other queues.
+            and (self._has_polled or self._sleeper.is_marked)
+            and min(self._sleeper.poll_in(), self.finder.due_in()) > 0
+            and not (self._caps.needs_refill() or self._on_empty)
+        )
 
     def _wait_for_room(self) -> bool:
         """Wait briefly for room in the pools and for this shard's turn. Return True on both."""
@@ -121,10 +153,11 @@ class Claimer(ServiceThread):
 
     def _claim(self, *, has_room: bool) -> list[ClaimedJob]:
         """Claim if there is room. Even without room, hand over capped tenants' free slots."""
+        order = self._context.order
         self._caps.before_claim()
         jobs = self._fetcher.fetch() if has_room else []
         if has_room:
-            wants_more = bool(jobs) and not self._context.order.is_empty
+            wants_more = bool(jobs) and not (order.is_empty or order.expected == set())
             self._context.turns.end(self._shard, wants_more=wants_more)
         self._caps.after_claim(jobs)
         return jobs
@@ -143,13 +176,16 @@ class Claimer(ServiceThread):
         self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=timeout)
 
     def _sleep(self) -> None:
-        timers = [self.finder.due_in, self._chores.due_in]
-        self._has_slept_through = self._sleeper.sleep(timers, self._note_waiting)
+        self._context.order.expect_none()
+        timers = [self.finder.due_in, self._chores.due_in, self._sleeper.poll_in]
+        self._sleeper.sleep(timers, self._note_waiting)
+        self._has_slept = True
 
     def _after_error(self) -> None:
         self._context.turns.end(self._shard, wants_more=False)
         # A server crash empties the workers table, and with it the flag that requests a NOTIFY.
         self._sleeper.note_unsure()
+        self._context.order.expect_any()
         self._chores.orphans.note_error()
 
     def _before_end(self) -> None:

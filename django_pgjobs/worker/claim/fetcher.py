@@ -52,6 +52,9 @@ class Fetcher:
         self.start(admitted)
         self.sleeper.note_work()
         self.caps.note_blocked(jobs, admitted)
+        if len(admitted) < len(jobs):
+            # Some of the others may be pending again.
+            self.context.order.expect_any()
         if self.sleeper.is_marked:
             # Release the GIL briefly, or handlers would start only after the next statement.
             self.context.stopping.wait(_HEAD_START)

@@ -34,6 +34,9 @@ from .context import ClaimContext
 #: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
 POLL_EVERY: Final = 0.01
 
+#: The longest first wait after a job, for a worker that does not listen.
+FIRST_POLL_WITHIN: Final = 0.08
+
 #: Seconds without work before a worker marks itself idle.
 IDLE_AFTER: Final = 0.03
 
@@ -77,7 +80,7 @@ class IdleBackoff:
         self._worked_at = self._busy_since = monotonic()
         #: The queues in the mark, or None while that is unknown.
         self._marked: frozenset[str] | None = frozenset()
-        self._marked_at = self._queue_added_at = 0.0
+        self._marked_at = self._queue_added_at = self._poll_at = 0.0
 
     @property
     def is_marked(self) -> bool:
@@ -93,9 +96,23 @@ class IdleBackoff:
         now = monotonic()
         if now - self._worked_at >= IDLE_AFTER:
             self._busy_since = now
+        # Quick polls pay off only if jobs follow each other quickly.
+        wait = 0.0 if self._listens else (now - self._worked_at) / 3
+        self._wait = min(max(POLL_EVERY, wait), FIRST_POLL_WITHIN)
         self._worked_at = now
-        self._wait = POLL_EVERY
         self._polls_left = 0
+
+    def note_polled(self) -> None:
+        """Note that the worker has checked all of its queues."""
+        self._poll_at = monotonic() + self._longest
+
+    def poll_soon(self) -> None:
+        """Make the next check due now. Thread-safe."""
+        self._poll_at = 0.0
+
+    def poll_in(self) -> float:
+        """Return the seconds until it must do so again, however often it is woken meanwhile."""
+        return max(0.0, self._poll_at - monotonic())
 
     def should_mark(self, queues: frozenset[str]) -> bool:
         """Return whether to mark the worker idle for ``queues``, which have slots but no jobs."""
@@ -156,11 +173,10 @@ class Sleeper(IdleBackoff):
             self.note_woken(queue)
             self._context.order.note_refilled(queue)
 
-    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> bool:
+    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> None:
         """Sleep until woken, until a full pool frees a slot, or until a poll or a timer is due.
 
         Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
-        Returns whether it was a long sleep that only the next poll has ended.
         """
         self._follow_pooler()
         capacity, order = self._context.capacity, self._context.order
@@ -174,15 +190,12 @@ class Sleeper(IdleBackoff):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
             if not self._context.in_flight.wait_for(has_new_slot, timeout=FULL_AFTER):
                 self.withdraw(keep=free)
-            return False
+            return
         if self.should_mark(free):
             self._mark(free)
-        poll_in = self.next_wait(free)
-        poll_at = monotonic() + poll_in
-        timeout = min(poll_in, *(timer() for timer in timers))
+        timeout = min(self.next_wait(free), *(timer() for timer in timers))
         on_sleep()
         self._context.in_flight.wait_for(has_new_slot, timeout=timeout)
-        return poll_in > POLL_EVERY and monotonic() >= poll_at
 
     def withdraw_if_busy(self) -> None:
         """Withdraw the mark if the worker has been continuously busy."""

@@ -38,6 +38,9 @@ class QueueOrder:
     Proportional-Share Resource Management", MIT, 1995.
 
     Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
+
+    A worker that keeps up learns of each job from a wake-up or a poll. It *expects* jobs in those
+    queues, and tries them first. Once a claim may have left jobs behind, any queue may have some.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
@@ -59,6 +62,8 @@ class QueueOrder:
         self.woken: set[str] = set()
         self._preferred: str | None = None
         self._has_just_preferred = False
+        #: The only queues that should have jobs, or None if any may.
+        self.expected: set[str] | None = None
 
     def __contains__(self, queue: str) -> bool:
         return queue in self._weights
@@ -85,7 +90,8 @@ class QueueOrder:
     def should_list(self) -> bool:
         """True if the next claim should start by listing the queues that have jobs."""
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
-        is_decided = self._preferred and not (self._is_strict or self._has_just_preferred)
+        is_preferred = self._preferred and not self._has_just_preferred
+        is_decided = (is_preferred or self.expected) and not self._is_strict
         return self.has_many and monotonic() >= self._listed_until and not is_decided
 
     def was_empty(self, queue: str) -> bool:
@@ -111,6 +117,7 @@ class QueueOrder:
             self.active,
             key=lambda queue: (
                 queue != preferred,
+                queue not in (self.expected or ()),
                 now < self._empty_until[queue],
                 self._positions[queue],
                 self._ranks[queue],
@@ -151,6 +158,23 @@ class QueueOrder:
         if queue in self:
             self.active.add(queue)
             self._empty_until[queue] = 0.0
+            if self.expected is not None:
+                self.expected.add(queue)
+
+    def expect_none(self) -> None:
+        """Note that the worker has caught up, so that only refilled queues can have jobs."""
+        self.expected = set()
+
+    def expect_any(self) -> None:
+        """Note that there may be jobs in any queue."""
+        self.expected = None
+
+    def note_drained(self, queue: str) -> None:
+        """Note that a claim has taken the last pending jobs of ``queue``."""
+        if self.expected is not None:
+            self.expected.discard(queue)
+            if self.has_many:
+                self.active.discard(queue)
 
     def note_listed(self, queues: Iterable[str]) -> None:
         """Note that only ``queues`` have pending jobs, so that no other is tried."""

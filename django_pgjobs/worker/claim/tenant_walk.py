@@ -48,6 +48,7 @@ class TenantWalk:
         carry: Jobs that the tenant right after ``after_tenant`` may still take.
         sole_tenant: The only tenant with work, if there is just one.
         is_exhausted: The sole tenant had fewer jobs, or less room under its cap, than asked for.
+        is_drained: The last claim left no pending job, not even a locked one.
         has_caps: Some tenant with work has a cap.
         has_full_round: ``mean_weight`` covers a full round.
     """
@@ -58,6 +59,7 @@ class TenantWalk:
     carry: int = 0
     sole_tenant: int | None = None
     is_exhausted: bool = False
+    is_drained: bool = False
     has_caps: bool = False
     _distance: int = 0
     _weights: float = 0.0
@@ -72,6 +74,7 @@ class TenantWalk:
         self.after_tenant = _before(claim.last_tenant) if self.carry else claim.last_tenant
         self.sole_tenant = claim.sole_tenant
         self.is_exhausted = claim.sole_tenant is not None and len(claim.jobs) < limit
+        self.is_drained = claim.is_drained
         self.has_caps = bool(claim.capped)
         if claim.mean_weight is not None:
             self._weights += claim.mean_weight
@@ -114,6 +117,8 @@ class TenantWalker:
     default_weight: int
     random: Random
     walks: dict[str, TenantWalk] = field(default_factory=dict)
+    #: ``Claim.next_due`` of the last single-tenant claim.
+    next_due: timedelta | None = None
 
     def claim(
         self,
@@ -138,6 +143,10 @@ class TenantWalker:
             if jobs:
                 self.order.charge(queue, len(jobs))
                 walk = self.walks[queue]
+                if walk.is_drained:
+                    self.order.note_drained(queue)
+                else:
+                    self.order.expect_any()
                 # A worker that found these jobs by polling gets no wake-up for the next ones.
                 if walk.is_exhausted and (is_woken or walk.has_caps):
                     self.order.note_empty(queue)
@@ -231,6 +240,7 @@ class TenantWalker:
                 lease=self.lease,
             )
             walk.advance(claim, limit, self.random)
+            self.next_due = claim.next_due
             if claim.jobs or not claim.is_truncated:
                 return claim
             # Other tenants have work now.

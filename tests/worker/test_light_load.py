@@ -1,0 +1,217 @@
+"""A worker that keeps up sends one claim for each job, and still sleeps through none."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from django_pgjobs.conf import get_settings
+from django_pgjobs.sql import statement
+from django_pgjobs.states import Outcome
+from django_pgjobs.store import execute
+from django_pgjobs.store.connections.sessions import Session
+from django_pgjobs.store.finish import Ending
+from django_pgjobs.worker import unblocker
+from django_pgjobs.worker.claim import chores, idleness, queue_order
+from django_pgjobs.worker.finish import tally
+from django_pgjobs.worker.worker import Worker, WorkerOptions
+from tests import factories
+from tests.store.calls import claim_jobs_of_tenant
+from tests.worker.claims import configure
+from tests.worker.turns import registry_of
+
+CLAIM, POLL = "claim_jobs_of_tenant", "poll_queues"
+
+
+class IdleWorker:
+    """A claimer on a simulated clock. The jobs that it claims stay in flight."""
+
+    def __init__(self, queues, listen):
+        options = WorkerOptions(
+            queues=dict.fromkeys(queues, 1),
+            is_strict=False,
+            concurrency=50,
+            async_concurrency=1,
+            settings=replace(get_settings(), poll_interval=timedelta(seconds=1), listen=listen),
+        )
+        (self.feed,) = Worker(options, registry_of())._feeds
+        self.now = self.wake_at = 1000.0
+        self.sent = []
+
+    def record(self, name):
+        self.sent.append(name.partition("/")[2])
+        return statement(name)
+
+    def wait_for(self, condition, *, timeout):
+        self.wake_at = self.now if condition() else self.now + timeout
+        return condition()
+
+    def run(self, seconds=0.05):
+        """Let time pass, and return the statements that were sent."""
+        self.sent, end, in_flight = [], self.now + seconds, self.feed.in_flight
+        while (wake_at := self.now if in_flight._is_woken else self.wake_at) <= end:
+            self.now, in_flight._is_woken = wake_at, False
+            self.feed.claimer.take_step()
+        self.now = end
+        return self.sent
+
+    def notify(self, queue="default", **fields):
+        job = factories.pending_job(queue_name=queue, **fields)
+        self.feed.claimer.note_notified(queue)
+        return job
+
+    def has(self, job):
+        return any(attempt.job.id == job.id for attempt in self.feed.in_flight.all())
+
+
+@pytest.fixture
+def new_worker(tables, monkeypatch):
+    """Return a function that makes a worker which has served each queue, and has just polled."""
+    with ExitStack() as stack:
+
+        def new_worker(queues=("default", "mail"), *, listen=True):
+            for module in (chores, idleness, queue_order, tally, unblocker):
+                monkeypatch.setattr(module, "monotonic", lambda: worker.now if worker else 0.0)
+            worker = None
+            worker = IdleWorker(queues, listen)
+            monkeypatch.setattr(Session, "round_trip", 0.0)
+            monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
+            monkeypatch.setattr(execute, "statement", worker.record)
+            for thread in (worker.feed.claimer, worker.feed.finisher, worker.feed.heartbeat):
+                stack.callback(thread._session.close)
+            worker.feed.heartbeat.beat()
+            for queue in queues:
+                factories.pending_job(queue_name=queue)
+            worker.run(0.1)
+            worker.now = worker.wake_at = 1002.0
+            worker.run(0)
+            return worker
+
+        yield new_worker
+
+
+@pytest.mark.parametrize("queues", ["abc", "a", "abcdefg"])
+def test_a_job_takes_one_statement_whatever_its_queue_and_tenant(new_worker, queues):
+    worker = new_worker(queues)
+
+    for tenant, queue in enumerate(queues[-1] * 3 + queues):
+        job = worker.notify(queue, tenant_id=tenant)
+
+        assert worker.run() == [CLAIM]
+        assert worker.has(job)
+
+
+def test_a_worker_that_cannot_listen_claims_only_what_its_polls_find(new_worker):
+    worker = new_worker(listen=False)
+    job = factories.pending_job(queue_name="mail")
+
+    assert worker.run(0.5) == [POLL, CLAIM, POLL, POLL]
+    assert worker.has(job)
+
+
+def test_one_wake_up_serves_every_notified_queue(new_worker):
+    worker = new_worker("abc")
+    jobs = [worker.notify("b"), worker.notify("c")]
+
+    assert worker.run() == [CLAIM, CLAIM]
+    assert all(map(worker.has, jobs))
+
+
+def test_a_job_that_was_locked_for_a_moment_does_not_wait_for_the_poll(new_worker, connection):
+    worker = new_worker(["default"])
+    locked, _ = worker.notify(), worker.notify()
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [locked.id])
+        worker.run(0)
+
+    worker.run()
+
+    assert worker.has(locked)
+
+
+def test_a_claim_sets_the_timer_for_a_delayed_job(new_worker):
+    worker = new_worker()
+    due = factories.scheduled_job(due_in=timedelta(0))
+    worker.notify()
+
+    worker.run()
+
+    assert worker.has(due)
+
+
+def test_a_quick_retry_does_not_wait_for_the_poll(new_worker):
+    worker = new_worker()
+    attempt = worker.feed.in_flight.all()[0]
+    attempt.outcome = Ending(
+        id=attempt.job.id,
+        fence_token=attempt.job.fence_token,
+        outcome=Outcome.SNOOZED,
+        delay=timedelta(0),
+    )
+    worker.feed.finisher.submit(attempt, attempt.outcome)
+    worker.feed.finisher.take_step()
+    assert not worker.has(attempt.job)
+
+    worker.run()
+
+    assert worker.has(attempt.job)
+
+
+def test_a_wake_up_does_not_postpone_the_poll(new_worker):
+    worker = new_worker()
+    unannounced = factories.pending_job(queue_name="mail")
+    worker.run(0.9)
+    worker.notify()
+
+    worker.run(0.11)
+
+    assert worker.has(unannounced)
+
+
+def test_a_listener_that_reconnects_has_all_queues_checked(new_worker):
+    worker = new_worker()
+    missed = factories.pending_job(queue_name="mail")
+    worker.feed.claimer.note_notified("")
+    worker.notify()
+
+    worker.run()
+
+    assert worker.has(missed)
+
+
+@pytest.mark.parametrize(("listen", "seconds"), [(False, 0.1), (True, 1.1)])
+def test_back_to_back_handoffs_do_not_hide_another_queue(new_worker, listen, seconds):
+    worker = new_worker(listen=listen)
+    unannounced = factories.pending_job(queue_name="mail")
+    worker.now += seconds
+
+    for _ in range(4):
+        factories.pending_job()
+        worker.feed.claimer.prefer("default")
+        worker.feed.claimer.take_step()
+
+    assert worker.has(unannounced)
+
+
+def test_a_different_sole_tenant_is_served_up_to_its_own_cap(connection):
+    configure(connection, 2, cap=1)
+    for _ in range(2):
+        factories.pending_job(tenant_id=2)
+
+    claim = claim_jobs_of_tenant(connection, tenant_id=1)
+
+    assert [job.is_capped for job in claim.jobs] == [True]
+    assert (claim.sole_tenant, claim.is_drained) == (2, False)
+
+
+def test_a_claim_that_stops_at_another_epoch_has_not_drained_the_queue(connection):
+    connection.execute("SELECT setval('jobs_epoch', 2)")
+    for epoch, priority in [(1, 3), (2, 2), (1, 1)]:
+        factories.pending_job(tenant_id=1, epoch=epoch, priority=priority)
+
+    claims = [claim_jobs_of_tenant(connection, tenant_id=1) for _ in range(2)]
+
+    assert [(len(claim.jobs), claim.is_drained) for claim in claims] == [(2, False), (1, True)]
