@@ -32,6 +32,7 @@ from . import (
     revisions,
     scaling,
     startup,
+    steady,
     steps,
     upgrade,
     worker,
@@ -56,6 +57,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "handlers": handlers.run,
     "history": history.run,
     "idle": idle.run,
+    "steady": steady.run,
     "startup": startup.run,
     "brokers": brokers.run,
     "celery": celery_tasks.run,
@@ -82,7 +84,9 @@ def main() -> int:
             report=report,
             peer_python=options.peer_python,
             peers=options.peer or NAMES,
-            cases=options.case or handlers.CASES,
+            cases=options.case or (),
+            seconds=options.seconds,
+            top=options.top,
             revision=options.revision,
         )
         print(report.machine(), flush=True)
@@ -98,11 +102,22 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    parser.add_argument("--case", action="append", choices=handlers.CASES, help="of `handlers`")
+    cases = sorted({*handlers.CASES, *steady.CASES})
+    parser.add_argument("--case", action="append", choices=cases, help="of `handlers` or `steady`")
+    parser.add_argument("--seconds", type=_positive, help="of a run of `steady` or `sustained`")
+    parser.add_argument(
+        "--top", type=_positive, metavar="N", help="statements that `steady` lists"
+    )
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument("--peer-python", metavar="PATH", help="interpreter of the compared queues")
     parser.add_argument("--revision", default="HEAD", help="that `revisions` compares with")
     return parser
+
+
+def _positive(text: str) -> int:
+    if not text.isdecimal() or not int(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number above zero")
+    return int(text)
 
 
 if __name__ == "__main__":

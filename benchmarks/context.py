@@ -21,7 +21,9 @@ class Context:
         report: collects the results.
         peer_python: the interpreter of the compared queues, or None for the newest.
         peers: names of the queues to compare with.
-        cases: names of the cases of ``handlers`` to measure.
+        cases: names of the cases to measure; empty for all.
+        seconds: how long ``steady`` and ``sustained`` measure, or None for their defaults.
+        top: how many of the most expensive statements ``steady`` lists.
         revision: the git revision to compare with.
     """
 
@@ -31,7 +33,13 @@ class Context:
     peer_python: str | None
     peers: Collection[str]
     cases: Collection[str]
+    seconds: int | None
+    top: int | None
     revision: str
+
+    def cases_of(self, known: Collection[str]) -> list[str]:
+        """Return the chosen cases of a benchmark, or all if none of them was chosen."""
+        return [case for case in known if case in self.cases] or list(known)
 
     def pick(self, full: Value, quick: Value) -> Value:
         """Return ``quick`` in a quick run, else ``full``."""

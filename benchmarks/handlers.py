@@ -53,7 +53,7 @@ Case = Callable[[], AbstractContextManager[object]]
 
 def run(context: Context) -> None:
     """Measure, print and record jobs/s, and the ratio to the bare loops of the same round."""
-    names = list(context.cases)
+    names = context.cases_of(CASES)
     if "celery" in names and shutil.which("redis-server") is None:
         print("handlers: celery is left out, there is no redis-server")
         names.remove("celery")

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack
 from dataclasses import replace
-from pathlib import Path
 from time import monotonic, sleep
 from typing import Final
 
@@ -19,6 +18,7 @@ from .database import our_database
 from .peers import comparing
 from .peers.catalogue import PEERS
 from .statements import StatementCounter
+from .usage import HAS_PROC, cpu_seconds
 from .worker import worker
 
 _QUEUES: Final = (1, 1_000)
@@ -119,7 +119,7 @@ def _count(context: Context, name: str, counter: StatementCounter, url: str) -> 
 
 def _report_cpu(context: Context) -> None:
     """Measure, print and record the share of a core that the worker and its backends use."""
-    if not Path("/proc/self/stat").exists():
+    if not HAS_PROC:
         print("idle: left out, there is no /proc")
         return
     # Only the backends of our own temporary server are certain to be processes of this machine.
@@ -148,14 +148,8 @@ def _measure(queues: int, seconds: float, *, is_local: bool) -> tuple[float, flo
         with connection.cursor() as cursor:
             cursor.execute(_BACKENDS)
             backends = [pid for (pid,) in cursor.fetchall()] if is_local else []
-        began, before = monotonic(), {pid: _cpu_seconds(pid) for pid in (child.pid, *backends)}
+        began, before = monotonic(), {pid: cpu_seconds(pid) for pid in (child.pid, *backends)}
         sleep(seconds)
-        used = {pid: _cpu_seconds(pid) - before[pid] for pid in before}
+        used = {pid: cpu_seconds(pid) - before[pid] for pid in before}
         scale = 100 / (monotonic() - began)
     return used.pop(child.pid) * scale, sum(used.values()) * scale if is_local else None
-
-
-def _cpu_seconds(pid: int) -> float:
-    """Return the user and system time of a process."""
-    fields = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

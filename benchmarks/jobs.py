@@ -13,7 +13,7 @@ from django_pgjobs import Cancel, JobContext, Limit, job
 
 from .models import Order
 from .peers.adapters.driving import STEPS
-from .peers.probe import note_start
+from .peers.probe import RUN_TIME, note_start
 
 
 @job
@@ -41,6 +41,7 @@ def stamp(*, sent_at: float) -> None:
         sent_at: when it was enqueued, on the machine's monotonic clock.
     """
     note_start(sent_at)
+    sleep(RUN_TIME)
 
 
 @job(queue="async")

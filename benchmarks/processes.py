@@ -62,9 +62,9 @@ def python(*arguments: str) -> list[str]:
     return [sys.executable, *arguments]
 
 
-def wait_until(condition: Callable[[], object]) -> None:
-    """Wait for up to two minutes until a child has made the condition true."""
-    until = monotonic() + 120
+def wait_until(condition: Callable[[], object], *, seconds: float = 120) -> None:
+    """Wait for up to ``seconds`` until a child has made the condition true."""
+    until = monotonic() + seconds
     while not condition():
         if monotonic() > until:
             raise TimeoutError("A process did not start, or did not finish its turn.")

@@ -131,6 +131,24 @@ PEERS: Final = (
     ),
 )
 
+_STEADY: Final = {
+    "BENCHMARK_STEADY": "1",
+    "BENCHMARK_RUN_TIME": "0.02",
+    "BENCHMARK_CONN_MAX_AGE": "0",
+}
+
+#: For the ``steady`` benchmark. Ours comes first.
+STEADY_PEERS: Final = tuple(
+    replace(peer, settings="defaults", variables=_STEADY)
+    for peer in (*OURS, *PEERS)
+    if peer.name in {"django-pgjobs", "pgqueuer", "procrastinate"}
+)
+STEADY_CELERY: Final = replace(
+    STEADY_PEERS[0],
+    adapter="pgjobs_celery",
+    variables=_STEADY | {"BENCHMARK_RUN_TIME": "0.1", "C_FORCE_ROOT": "1"},
+)
+
 _STEPS: Final = replace(OURS[0], adapter="pgjobs_steps")
 _ABSURD: Final = Peer(
     name="absurd-sdk",

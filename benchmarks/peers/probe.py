@@ -10,6 +10,9 @@ from typing import Final
 #: Environment variable with the path of the file for the waits.
 VARIABLE: Final = "BENCHMARK_WAITS"
 
+#: Seconds that a handler sleeps after it has recorded its wait.
+RUN_TIME: Final = float(os.environ.get("BENCHMARK_RUN_TIME", "0"))
+
 
 def note_start(sent_at: float) -> None:
     """Append to the file how long a job waited, in seconds.

@@ -28,6 +28,9 @@ BATCH = 1_000
 #: The number of steps in a workflow.
 STEPS = 5
 
+#: Run as a typical site does, instead of with settings for throughput.
+IS_STEADY = "BENCHMARK_STEADY" in os.environ
+
 #: Jobs enqueued before the rate counts.
 _WARM_UP = 20
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -13,8 +14,8 @@ from pgqueuer.db import AsyncpgDriver
 from pgqueuer.models import Job
 from pgqueuer.queries import Queries
 
-from ..probe import note_start
-from .driving import BATCH, drive_async, url
+from ..probe import RUN_TIME, note_start
+from .driving import BATCH, IS_STEADY, drive_async, url
 
 # 500 is a tenth faster than 100.
 CLAIM_BATCH = 500
@@ -56,8 +57,9 @@ class PgQueuer:
         @application.entrypoint("stamp")
         async def stamp(job: Job) -> None:
             note_start(json.loads(job.payload or b"0"))
+            await asyncio.sleep(RUN_TIME)
 
-        await application.run(batch_size=CLAIM_BATCH)
+        await (application.run() if IS_STEADY else application.run(batch_size=CLAIM_BATCH))
 
     async def nothing(self) -> None:
         """Enqueue one."""

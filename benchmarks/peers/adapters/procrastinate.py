@@ -7,12 +7,13 @@ from contextlib import AbstractAsyncContextManager
 
 from procrastinate import App, PsycopgConnector
 
-from ..probe import note_start
-from .driving import BATCH, drive_async, url
+from ..probe import RUN_TIME, note_start
+from .driving import BATCH, IS_STEADY, drive_async, url
 
-CONCURRENCY = 30
+CONCURRENCY = 10 if IS_STEADY else 30
+POOL = {} if IS_STEADY else {"min_size": 4, "max_size": 20}
 
-app = App(connector=PsycopgConnector(conninfo=url(), min_size=4, max_size=20))
+app = App(connector=PsycopgConnector(conninfo=url(), **POOL))
 
 
 @app.task(name="nothing")
@@ -24,6 +25,7 @@ async def nothing() -> None:
 async def stamp(sent_at: float) -> None:
     """Record how long the job waited."""
     note_start(sent_at)
+    await asyncio.sleep(RUN_TIME)
 
 
 class Procrastinate:

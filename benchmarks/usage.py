@@ -1,0 +1,37 @@
+"""Resource usage of a process on this machine, from Linux's ``/proc``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+HAS_PROC: Final = Path("/proc/self/schedstat").exists()
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the user and system time of all threads of a process, to a clock tick."""
+    fields = _read(pid, "stat").rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def main_thread_seconds(pid: int) -> float:
+    """Return the exact CPU time of the main thread. A quiet backend uses only a few ticks."""
+    return int(_read(pid, "schedstat").split()[0]) / 1e9
+
+
+def resident_megabytes(pid: int) -> int:
+    """Return the resident set size of a process."""
+    return int(_read(pid, "statm").split()[1]) * os.sysconf("SC_PAGE_SIZE") // 2**20
+
+
+def count_connections(pid: int, port: int) -> int:
+    """Return how many IPv4 connections to a port a process holds, without its children."""
+    files = {Path(os.path.realpath(link)).name for link in Path(f"/proc/{pid}/fd").iterdir()}
+    sockets = (line.split() for line in _read(pid, "net/tcp").splitlines()[1:])
+    inodes = {fields[9] for fields in sockets if fields[2].endswith(f":{port:04X}")}
+    return sum(f"socket:[{inode}]" in files for inode in inodes)
+
+
+def _read(pid: int, name: str) -> str:
+    return Path(f"/proc/{pid}/{name}").read_text(encoding="utf-8")
