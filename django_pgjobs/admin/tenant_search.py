@@ -1,7 +1,7 @@
 """Finding a tenant by name or id.
 
-There is no table of tenants, and the project only maps ids to names. So a search collects the ids
-that have jobs, schedules or settings, and compares their names.
+We have no table of tenants. Unless the project names its model, a search collects the ids that
+have jobs, schedules or settings, and asks the project for their names.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from .common.keysets import EXAMINED_AT_MOST
 from .common.pagers import search_text
 from .common.shards import ask_available_shards, shard_down_message, with_shard
 from .common.tabs import tenant_url
-from .common.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
+from .common.tenant_names import SEARCHED_AT_MOST, find_named, ids_of_model, names_of, tenant_in
 from .common.timeouts import with_timeout
 
 #: Tenants per page.
 _PAGE: Final = 100
 
 #: Tenants per statement on the history, where each costs an index lookup in every partition.
-_AT_ONCE: Final = 250
+_AT_ONCE: Final = 125
 
 
 def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
@@ -76,6 +76,8 @@ def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` of the user's tenants, from all shards."""
     if (own := tenants_of(request.user)) is not None:
         return set(own)
+    if (ids := ids_of_model(after, limit)) is not None:
+        return ids
     answers, down = ask_available_shards(lambda: with_timeout(partial(_read_ids, after, limit)))
     for alias in down:
         messages.warning(request, shard_down_message(alias))

@@ -28,6 +28,10 @@ def only_seven(user):
     return [7]
 
 
+def group_names(ids):
+    return Group.objects.in_bulk(ids)
+
+
 @pytest.fixture(autouse=True)
 def _names(settings, monkeypatch):
     """Use groups as the project's tenant model."""
@@ -107,7 +111,8 @@ def test_a_limited_user_finds_no_other_tenant(operator, settings, marks):
         factories.TenantConfigFactory,
     ],
 )
-def test_a_tenant_is_found_by_name_or_id(viewer, create):
+def test_a_tenant_is_found_by_name_or_id(viewer, settings, create):
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
     create(tenant_id=7)
     create(tenant_id=70)
 
@@ -116,7 +121,12 @@ def test_a_tenant_is_found_by_name_or_id(viewer, create):
     assert len(viewer.get(url("tenantconfig"), {"q": "shop"}).context["rows"]) == 2
 
 
-def test_a_search_among_many_tenants_can_be_continued(viewer, monkeypatch):
+def test_a_tenant_of_the_model_is_found_without_any_jobs(viewer):
+    assert viewer.get(url("tenantconfig"), {"q": "tea"}).url == page_of(70)
+
+
+def test_a_search_among_many_tenants_can_be_continued(viewer, settings, monkeypatch):
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
     monkeypatch.setattr(tenant_search, "SEARCHED_AT_MOST", 2)
     monkeypatch.setattr(tenant_search, "_AT_ONCE", 1)
     for tenant in (1, 7, 70):

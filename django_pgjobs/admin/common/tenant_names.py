@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from django.db import connections, models, transaction
 
@@ -15,6 +15,8 @@ from .base import BIGINT
 
 logger = logging.getLogger("django_pgjobs")
 
+
+T = TypeVar("T")
 
 #: The most tenants whose names one request compares with a search.
 SEARCHED_AT_MOST: Final = 10_000
@@ -37,24 +39,44 @@ def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
 
 def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
     """Return the tenants' names, with one call to the project's function for the whole page."""
-    path, ids = get_settings().tenant_names, sorted(set(tenant_ids) - {0})
-    if path is None or not ids:
-        return {}
+    ids = sorted(set(tenant_ids) - {0})
+
+    def read(source: Any) -> dict[int, str]:
+        found = source._default_manager.in_bulk(ids) if _is_model(source) else dict(source(ids))
+        return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
+
+    return (_ask_project(read) if ids else None) or {}
+
+
+def ids_of_model(after: int, limit: int) -> set[int] | None:
+    """Return the next ids of the project's tenant model, or None if it names no model."""
+
+    def read(source: Any) -> set[int] | None:
+        if not _is_model(source):
+            return None
+        rows = source._default_manager.filter(pk__gt=after).exclude(pk=0).order_by("pk")
+        return set(map(int, rows.values_list("pk", flat=True)[:limit]))
+
+    return _ask_project(read)
+
+
+def _ask_project(read: Callable[[Any], T]) -> T | None:
+    """Call ``read`` with the project's model or function. None if there is none, or it fails."""
+    path = get_settings().tenant_names
+    if path is None:
+        return None
     try:
         with ExitStack() as savepoints:
             # With ATOMIC_REQUESTS, a database error would abort the request's transaction.
             for connection in connections.all(initialized_only=True):
                 if connection.in_atomic_block:
                     savepoints.enter_context(transaction.atomic(using=connection.alias))
-            found = _look_up(find_function("TENANT_NAMES", path), ids)
-            return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
+            return read(find_function("TENANT_NAMES", path))
     except Exception:
         # The admin is needed most when the project is broken, so it must keep working.
         logger.exception("PGJOBS['TENANT_NAMES'] failed. Showing tenant ids instead of names.")
-        return {}
+        return None
 
 
-def _look_up(source: Any, ids: list[int]) -> dict[int, Any]:
-    if isinstance(source, type) and issubclass(source, models.Model):
-        return source._default_manager.in_bulk(ids)
-    return dict(source(ids))
+def _is_model(source: Any) -> bool:
+    return isinstance(source, type) and issubclass(source, models.Model)
