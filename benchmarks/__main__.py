@@ -34,6 +34,7 @@ from . import (
     startup,
     steady,
     steps,
+    sustained,
     upgrade,
     worker,
 )
@@ -47,6 +48,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "raw": raw.run,
     "scaling": scaling.run,
     "horizon": horizon.run,
+    "sustained": sustained.run,
     "capacity": capacity.run,
     "enqueue": enqueueing.run,
     "listeners": listeners.run,

@@ -150,11 +150,12 @@ def _begin(stack: ExitStack, context: Context, variant: Variant, total: int) -> 
     lane.enqueue(total * 11 // 10 if variant.is_whole else 2 * BACKLOG)
     analyze(connection)
     if variant.is_pinned:
-        _pin_horizon(stack)
+        pin_horizon(stack)
     return lane
 
 
-def _pin_horizon(stack: ExitStack) -> None:
+def pin_horizon(stack: ExitStack) -> None:
+    """Hold back vacuum with an open snapshot until ``stack`` closes."""
     forgotten = stack.enter_context(connect("default", "benchmark forgotten transaction"))
     forgotten.execute("SET idle_in_transaction_session_timeout = 0")
     stack.enter_context(forgotten.transaction())
