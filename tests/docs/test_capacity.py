@@ -17,10 +17,10 @@ def estimate(capsys, *arguments):
 @pytest.mark.parametrize(
     ("option", "measured"),
     [
-        ("--size=100", (4, 1_989, 506)),
-        ("--size=1000", (4, 4_291, 1_544)),
-        ("--size=10000", (4, 24_298, 12_807)),
-        ("--retries=1", (8, 5_051, 2_279)),
+        ("--size=100", (4, 2_007, 506)),
+        ("--size=1000", (4, 4_314, 1_544)),
+        ("--size=10000", (4, 24_322, 12_807)),
+        ("--retries=1", (8, 4_478, 1_679)),
     ],
 )
 def test_the_estimate_for_one_job_is_close_to_the_measurement(option, measured, capsys):
@@ -39,7 +39,7 @@ def test_the_output_has_writes_disk_slots_and_workers(capsys, settings):
     call_command("pgjobs_capacity", "100", "--seconds=0.5", "--size=300", "--retries=0.02")
 
     numbers = [word for word in capsys.readouterr().out.split() if word[0].isdigit()]
-    assert numbers == ["411", "255.7", "21.1", "6.5", "593.8", "64", "10", "7"]
+    assert numbers == ["411", "254.6", "21.0", "6.4", "585.1", "64", "10", "7"]
 
 
 def test_history_without_retention_has_no_total(capsys, settings):

@@ -30,7 +30,7 @@ class Cost:
 
 _JOB: Final = Cost(rows=4, wal=1_800, history=400)
 _BYTE_OF_ARGUMENTS: Final = Cost(rows=0, wal=2.5, history=1.25)
-_RETRY: Final = Cost(rows=4, wal=3_100, history=1_800)
+_RETRY: Final = Cost(rows=4, wal=2_500, history=1_200)
 _RENEWAL: Final = Cost(rows=1, wal=200, history=0)
 
 #: The target fraction of busy worker slots. If all were busy, a backlog would never shrink.
