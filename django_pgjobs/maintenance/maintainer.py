@@ -26,13 +26,8 @@ leader repeats it every 3 seconds, between two passes over the services, and a s
 - Another session locks the row: each process that times out on the lock acts as a leader, so that
   one forgotten transaction cannot stop maintenance.
 
-So there can be two leaders at once, and their writes are not fenced. That does no harm, because
-the election only avoids duplicate work and no service relies on it. Services pick their rows with
-``SKIP LOCKED`` and check their conditions under the row lock, so an attempt is reaped once. A
-unique key in ``cron_runs`` lets each scheduled time fire once. Unblocking a job is only a hint
-that admission checks again. The lowest epoch is never lowered, and ``EpochKeeper`` discards its
-state when another process has moved an epoch. The cost is extra queries, and perhaps a duplicate
-log line or ``schedule_late`` signal.
+So there can be two leaders at once, and their writes are not fenced. The election only avoids
+duplicate work, and no service may rely on it: see docs/internals/architecture.md.
 """
 
 from __future__ import annotations
@@ -41,6 +36,7 @@ import logging
 import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from datetime import timedelta
 from random import Random, SystemRandom
 from time import monotonic
@@ -54,6 +50,7 @@ from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..definitions.schedules.slots import Defaults
 from ..shards import on_shard
+from ..store.connections.lending import borrow_instead_of
 from ..store.connections.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
@@ -109,7 +106,7 @@ class Maintainer:
     service runs again within seconds, however long its interval is.
 
     Args:
-        session: a dedicated connection.
+        session: the leader's connection. A standby in a worker's process borrows one instead.
         services: the services, in the order in which they run.
         random: the source of jitter; tests pass a seeded one.
         batch_size: the maximum number of rows in one step.
@@ -129,7 +126,7 @@ class Maintainer:
         self._batch_size = batch_size
         self._leader_id = new_process_id()
         self._stopping = threading.Event()
-        self._is_leader = False
+        self._is_leader = self._is_standby = False
         self._renew_at = self._look_at = 0.0
         self._lookout = Lookout()
         self._due: dict[str, float] = {}
@@ -270,7 +267,9 @@ class Maintainer:
 
     def _turn(self) -> float:
         """Run the services that are due; return the number of seconds to sleep."""
+        retry_at = monotonic() + _RETRY * (1 + self._random.random())
         leads = self._lead()
+        self._is_standby = not leads
         if leads != self._is_leader:
             self._is_leader = leads
             # A crash of the server or of another leader may have lost the records of some work.
@@ -281,7 +280,7 @@ class Maintainer:
                 self._leader_id,
             )
         if not leads:
-            return _RETRY * (1 + self._random.random())
+            return max(0.0, retry_at - monotonic())
         if monotonic() >= self._look_at:
             self._look()
         # An outage ends the pass. If it hits only one service, as a full disk can, that goes last.
@@ -311,10 +310,14 @@ class Maintainer:
         if self._is_leader and monotonic() < self._renew_at:
             return True
         self._renew_at = monotonic() + TERM.total_seconds() / 5
+        own, leader_id = self._session, self._leader_id
+        # Only after a lost election: a winner that can't connect must let its lease expire.
+        use = borrow_instead_of(own) if self._is_standby else nullcontext(own.connection)
         try:
-            return take_leadership(
-                self._session.connection, name="maintenance", leader_id=self._leader_id, term=TERM
-            )
+            with use as connection:
+                return take_leadership(
+                    connection, name="maintenance", leader_id=leader_id, term=TERM
+                )
         except errors.LockNotAvailable:
             # Another session has locked the row. Several leaders are better than none.
             return True

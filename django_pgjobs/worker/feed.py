@@ -1,7 +1,8 @@
 """Feed: the threads that connect a worker to one database.
 
-A feed has a claimer, a finisher, a heartbeat and a listener, each with its own connection. A
-worker has one feed per shard. All feeds fill the same pools, and none waits for another's server.
+A feed has a claimer, a finisher and a heartbeat, each with its own connection, and a listener,
+which uses the heartbeat's if it can. A worker has one feed per shard. All feeds fill the same
+pools, and none waits for another's server.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
 from .claim.fetcher import Fetcher
-from .claim.idleness import Listener, Sleeper
+from .claim.idleness import Sleeper
 from .claim.orphans import OrphanedClaims
 from .claim.queue_order import DEFAULT_WEIGHT, QueueOrder, undeclared
 from .claim.tenant_walk import TenantWalker
@@ -38,6 +39,7 @@ from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
 from .finish.tally import Tally
+from .listener import Listener
 from .options import WorkerOptions
 from .pools.pool import Routing
 from .run.ends import end
@@ -91,6 +93,7 @@ class Feed:
         self._settings = settings
         self._worker = worker
         self._channel = f"pgjobs_{secrets.token_hex(8)}"
+        self._heartbeat_listens = settings.listen and not settings.listen_database
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
@@ -99,10 +102,10 @@ class Feed:
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
         self.finisher = self._new_finisher()
-        self.heartbeat = self._new_heartbeat()
         self.admission = self._new_admission(registry)
         self.claimer = self._new_claimer()
         self._listener = self._new_listener()
+        self.heartbeat = self._new_heartbeat()
 
     def start(self) -> None:
         """Start the threads."""
@@ -157,8 +160,10 @@ class Feed:
         settings = self._settings
         return Heartbeat(
             session=self._new_session(
-                "heartbeat", max(settings.lease_duration / 3, _HEARTBEAT_TIMEOUT)
+                "listen heartbeat" if self._heartbeat_listens else "heartbeat",
+                max(settings.lease_duration / 3, _HEARTBEAT_TIMEOUT),
             ),
+            listener=self._listener if self._heartbeat_listens else None,
             worker_id=self._worker.id,
             in_flight=self.in_flight,
             lease=settings.lease_duration,
@@ -187,6 +192,7 @@ class Feed:
             ),
             channel=self._channel,
             wake=self.claimer.note_notified,
+            is_hosted=self._heartbeat_listens,
             random=self._worker.random,
         )
 

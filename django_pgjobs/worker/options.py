@@ -13,8 +13,11 @@ from .cpus import available_cpus
 from .extensions import find_extension
 from .pools.pool import pools_wanted
 
-#: The connections of the claimer, finisher and heartbeat. The listener adds one.
+#: The connections of the claimer, finisher and heartbeat.
 _OWN: Final = 3
+
+#: For checkups, for questions about a handler's connection, and for rebuilding an index.
+_OCCASIONAL: Final = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,10 +82,10 @@ class WorkerOptions:
 
 
 def connections_needed(options: WorkerOptions, registry: Registry, *, maintains: bool) -> int:
-    """Return the maximum number of connections that a worker opens.
+    """Return the number of connections to allow for a worker.
 
-    Its own are always open, including one for maintenance if it ``maintains``. Each handler thread
-    or process may add a Django connection, assuming that handlers use one database.
+    One that ``maintains`` may become the leader, which takes another. Each handler thread or
+    process may add a Django connection, assuming that handlers use one database.
     """
     per_child = 1
     if extension := find_extension(registry):
@@ -93,5 +96,6 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
         ASYNC: options.settings.async_threads,
     }
     wanted = pools_wanted(registry, options.pool)
-    own = _OWN + options.settings.listen + maintains
+    listens_apart = bool(options.settings.listen and options.settings.listen_database)
+    own = _OWN + _OCCASIONAL + listens_apart + maintains
     return own + sum(users[pool] for pool in wanted)

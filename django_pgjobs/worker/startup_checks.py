@@ -53,6 +53,7 @@ class StartupChecks:
         sends_alerts: Whether its process also watches for problems.
         may_sync: Whether it is a development server if ``DEBUG`` is on, and syncs the schedules.
         celery_tasks: The jobs that it runs, if it runs them in Celery's pool.
+        celery_connections: The connections that this adds, besides those of the tasks.
     """
 
     worker_id: WorkerId
@@ -61,6 +62,7 @@ class StartupChecks:
     sends_alerts: bool
     may_sync: bool = False
     celery_tasks: Registry | None = None
+    celery_connections: int = 0
 
     def run(self, reached: Sequence[PgJobsSettings]) -> None:
         """Check the process, and the databases that have been ``reached``."""
@@ -90,7 +92,7 @@ class StartupChecks:
     def _check_database(self, settings: PgJobsSettings) -> None:
         jobs = registry if self.celery_tasks is None else self.celery_tasks
         needed = connections_needed(self.options, jobs, maintains=self.maintains)
-        check_connections(settings, needed + self.sends_alerts)
+        check_connections(settings, needed + self.sends_alerts + self.celery_connections)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 
 import pytest
 
@@ -13,6 +14,20 @@ from tests.fix_workers import running_processes, wait_until
 pytestmark = pytest.mark.process
 
 COUNT = "SELECT count(*) FROM pg_stat_activity WHERE usename = %s"
+
+PURPOSES = """
+    SELECT array_agg(purpose ORDER BY purpose)
+    FROM pg_stat_activity, split_part(application_name, ' ', 2) AS purpose WHERE usename = %s
+"""
+STANDBY = ["claim", "finish", "listen"]
+
+LONG_LEASES = {"LEASE_DURATION": 900.0}
+
+REFUSE_LEADER = """
+    CREATE FUNCTION refuse_leader() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+    CREATE TRIGGER refuse_leader BEFORE INSERT ON maintenance_leader
+        FOR EACH ROW EXECUTE FUNCTION refuse_leader();
+"""
 
 #: Of handlers.
 QUERIES = """
@@ -34,22 +49,81 @@ def limited(role, connection, tmp_path):
 
 
 def test_a_worker_uses_the_documented_number_of_connections(limited, role, tmp_path):
-    """Four of its own, and one for each handler that uses the ORM."""
+    """Three of its own, and one for each handler that uses the ORM."""
     worker = limited.worker("--concurrency", "3")
     first = quick.enqueue().id
     limited.wait_for_status(first, "completed")
     gate = tmp_path / "gate"
 
     jobs = [gated_in_transaction.enqueue(gate=str(gate)).id for _ in range(4)]
-    wait_until(lambda: limited.value(COUNT, role) == 4 + 3, "all are connected")
+    wait_until(lambda: limited.value(COUNT, role) == 3 + 3, "all are connected")
     marked = sorted(f"/* pgjobs job={job_id} */ SELECT 1" for job_id in jobs[:3])
     wait_until(lambda: queries(limited, role) == marked, "their queries name their jobs")
     gate.touch()
     limited.wait_until_empty()
 
-    wait_until(lambda: limited.value(COUNT, role) == 4, "handlers have let go of theirs")
+    wait_until(lambda: limited.value(COUNT, role) == 3, "handlers have let go of theirs")
     assert "WARNING" not in worker.output()
     limited.check_invariants([first, *jobs])
+
+
+@pytest.fixture
+def allow_leader(connection):
+    """Make every candidate lose the election, until the function that this returns is called."""
+
+    def allow():
+        connection.execute("DROP FUNCTION IF EXISTS refuse_leader CASCADE")
+
+    connection.execute(REFUSE_LEADER)
+    yield allow
+    allow()
+
+
+@pytest.fixture
+def standby(allow_leader, limited, role):
+    """Return a worker that has been woken for a job, and holds three connections."""
+    worker = limited.worker("--maintain", durations=LONG_LEASES | {"POLL_INTERVAL": 300.0})
+    limited.wait_for_sleepers(1)
+    limited.wait_for_status(quick.enqueue().id, "completed")
+    wait_until(lambda: limited.value(PURPOSES, role) == STANDBY, "it holds three")
+    return worker
+
+
+@pytest.mark.essential
+def test_only_the_leader_holds_a_fourth_connection(standby, allow_leader, limited, role):
+    allow_leader()
+
+    wait_until(lambda: "became leader" in standby.output(), "it takes over")
+    wait_until(lambda: limited.value(PURPOSES, role) == [*STANDBY, "maintenance"], "it holds four")
+
+
+@pytest.mark.thorough
+def test_a_leader_that_cannot_connect_lets_its_lease_expire(standby, allow_leader, limited, role):
+    limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 3")
+    allow_leader()
+
+    wait_until(lambda: standby.output().count("Maintenance failed") >= 2, "it has tried again")
+
+    assert standby.output().count("became leader") <= 1
+
+
+@pytest.mark.thorough
+def test_two_workers_with_three_threads_leave_four_of_twenty_connections(limited, role, tmp_path):
+    limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 16")
+    options, gate = ("--maintain", "--concurrency", "3"), tmp_path / "gate"
+    first = limited.worker(*options, durations=LONG_LEASES)
+    wait_until(lambda: "became leader" in first.output(), "the first leads")
+    second = limited.worker(*options, durations=LONG_LEASES)
+
+    jobs = [gated_in_transaction.enqueue(gate=str(gate)).id for _ in range(12)]
+    wait_until(lambda: len(queries(limited, role)) == 6, "all threads are connected")
+    gate.touch()
+    limited.wait_until_empty()
+    first.send(signal.SIGTERM)
+    wait_until(lambda: "became leader" in second.output(), "the second takes over")
+
+    assert "too many connections" not in first.output() + second.output()
+    limited.check_invariants(jobs)
 
 
 def test_a_worker_warns_if_it_may_exceed_the_connection_limit(limited, role):

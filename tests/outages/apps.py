@@ -21,12 +21,11 @@ class OutagesConfig(AppConfig):
         """Save the time that a run would spend on pauses, and on imports after each fork."""
         from django_pgjobs.maintenance import maintainer
         from django_pgjobs.management import preflight
-        from django_pgjobs.worker import outages
-        from django_pgjobs.worker.claim import idleness
+        from django_pgjobs.worker import listener, outages
 
         maintainer._RETRY = preflight._FIRST_PAUSE = 0.02
         outages.pause_after.__kwdefaults__["first"] = 0.02
-        idleness._LISTEN_TIMEOUT = 0.1
+        listener._LONGEST_WAIT = 0.1
         maintainer.Maintainer._turn = skipping_intervals(maintainer.Maintainer._turn)
         for name in (
             "celery.running.lifecycle",

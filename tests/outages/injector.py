@@ -29,7 +29,7 @@ from tests.outages.cases import AFTER, BEFORE, DJANGO, Statement
 from tests.outages.wire import Conversation, has_error, has_rows, last_words, query, read_message
 from tools.machine import LOOPBACK
 
-_PURPOSE = re.compile(rb"application_name\0pgjobs (\w+)")
+_PURPOSE = re.compile(rb"application_name\0pgjobs (?:listen (?=heartbeat))?(\w+)")
 
 _REFUSALS = {
     cases.NO_CONNECTIONS: last_words("FATAL", "53300", "sorry, too many clients already"),

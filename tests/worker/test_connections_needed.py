@@ -43,7 +43,7 @@ def options(pool=THREADS, **values):
     [
         (options(), declaring(), False, 4 + 7),
         (options(), Registry(), True, 5 + 7),
-        (options(LISTEN=False), declaring(), False, 3 + 7),
+        (options(LISTEN=False), declaring(), False, 4 + 7),
         (options(ASYNC_THREADS=5), declaring(is_async=True), False, 4 + 7 + 5),
         (options(), declaring(pool=PROCESSES), False, 4 + 7 + 3),
         (options(PROCESSES), declaring(), False, 4 + 7 + 3),

@@ -8,7 +8,10 @@ track of the connection. So the connection is closed when a response takes too l
 from __future__ import annotations
 
 from functools import cached_property
-from typing import Any
+from math import inf
+from typing import Any, cast
+
+import psycopg
 
 from ...adapters.psycopg import TimedConnection
 from .placeholders import NumberedCursor
@@ -26,3 +29,14 @@ class BoundedConnection(TimedConnection):
     def pipelined(self) -> dict[tuple[bytes, Any], bytes]:
         """The prepared statements of pipelines.py: their names, by SQL and parameter types."""
         return {}
+
+
+def wait_for_notifications(connection: psycopg.Connection[Any], seconds: float) -> list[str]:
+    """Return the payloads that a session has received, or wait up to ``seconds`` for the first."""
+    own = cast(BoundedConnection, connection)
+    # No response is due, so a process that is suspended here must not blame the server.
+    usual, own.response_timeout = own.response_timeout, inf
+    try:
+        return [one.payload for one in own.notifies(timeout=seconds, stop_after=1)]
+    finally:
+        own.response_timeout = usual

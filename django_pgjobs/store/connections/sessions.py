@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 import socket
+import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
@@ -111,7 +112,8 @@ DIRECT: Final = SessionOptions()
 class Session:
     """A connection that is opened on demand, and reopened after it breaks.
 
-    Not thread-safe. It uses autocommit, at READ COMMITTED whatever the role's default is.
+    It uses autocommit, at READ COMMITTED whatever the role's default is. Threads that share a
+    session must hold its ``lock`` while they use ``connection``.
 
     Args:
         alias: the database alias to connect to.
@@ -121,6 +123,7 @@ class Session:
 
     def __init__(self, alias: str, purpose: str, options: SessionOptions = DIRECT) -> None:
         self.alias = alias
+        self.lock = threading.RLock()
         self._purpose = purpose
         self._options = options
         self._connection: BoundedConnection | None = None
@@ -144,19 +147,21 @@ class Session:
 
     def note_error(self, error: psycopg.Error) -> None:
         """Close the connection if a new one might not have this error."""
-        connection = self._connection
-        if connection is None or connection.closed:
-            return
-        is_idle = connection.info.transaction_status == TransactionStatus.IDLE
-        # After a failover, reconnecting may reach the new primary.
-        if is_unavailable(error) or isinstance(error, LOST_STATE) or not is_idle:
-            self.close()
+        with self.lock:
+            connection = self._connection
+            if connection is None or connection.closed:
+                return
+            is_idle = connection.info.transaction_status == TransactionStatus.IDLE
+            # After a failover, reconnecting may reach the new primary.
+            if is_unavailable(error) or isinstance(error, LOST_STATE) or not is_idle:
+                self.close()
 
     def close(self) -> None:
         """Close the connection if there is one. It may be opened again."""
-        connection, self._connection = self._connection, None
-        if connection is not None:
-            connection.close()
+        with self.lock:
+            connection, self._connection = self._connection, None
+            if connection is not None:
+                connection.close()
 
 
 def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> BoundedConnection:

@@ -19,6 +19,7 @@ from psycopg import errors
 
 from ...definitions.arguments.payloads import encode_unkept
 from ...states import JobStatus, Outcome
+from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
 from ...store.execute import JobId, WorkerId
 from ...store.finish import (
@@ -69,6 +70,8 @@ class Finisher(ServiceThread):
 
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
     the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
+
+    Between writes, it lends its connection to the process's other threads.
 
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
@@ -129,6 +132,10 @@ class Finisher(ServiceThread):
         self._stopping.set()
         self._reports.stop(timeout=timeout)
 
+    def _run(self) -> None:
+        with lending(self._session):
+            super()._run()
+
     def _step(self) -> None:
         """Write the gathered outcomes. After a transient error, the next step retries."""
         if not self._batches:
@@ -139,7 +146,8 @@ class Finisher(ServiceThread):
             self._batches.extend(parts_of(self._take_unlocked()))
         while self._batches:
             self._note_progress()
-            self._write_first()
+            with self._session.lock:
+                self._write_first()
 
     def _write_first(self) -> None:
         """Write the first batch. If the server rejects it, replace it with smaller batches."""
@@ -202,7 +210,8 @@ class Finisher(ServiceThread):
         """Return the outcomes that were set aside and are no longer locked."""
         if not self._locked or monotonic() < self._retry_locked_at:
             return []
-        locked = self._find_locked(self._locked)
+        with self._session.lock:
+            locked = self._find_locked(self._locked)
         free = [item for item in self._locked if item[0].job.id not in locked]
         self._locked = [item for item in self._locked if item[0].job.id in locked]
         self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY

@@ -31,6 +31,7 @@ from ...store.finish import (
 from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, record_worker
 from ..attempts import Attempt, AttemptsInFlight
+from ..listener import Listener
 from ..run.reporting import cancel_lost, errors_logged
 from ..run.snapshots import Snapshot
 from ..service_thread import ServiceThread
@@ -57,6 +58,7 @@ class Heartbeat(ServiceThread):
 
     Args:
         inspect: Returns the stack and log of an attempt that an operator is inspecting.
+        listener: Listens on the heartbeat's connection, until its next statement is due.
         on_drain: Called on each beat with whether an operator has drained the worker.
         on_unwanted: Called with a lost or cancelled attempt on each beat and check, until it ends.
         on_isolation: Called on each retry once the server has been unreachable for a whole lease.
@@ -82,6 +84,7 @@ class Heartbeat(ServiceThread):
         on_isolation: Callable[[], None],
         random: Random,
         inspect: Callable[[Attempt], Snapshot] = lambda attempt: Snapshot(),
+        listener: Listener | None = None,
     ) -> None:
         super().__init__(
             "pgjobs-heartbeat",
@@ -105,6 +108,7 @@ class Heartbeat(ServiceThread):
         self._is_draining = False
         self._recorded_queues: Sequence[str] = ()
         self._inspect = inspect
+        self._listener = listener
         self._on_drain = on_drain
         self._on_unwanted = on_unwanted
         self._on_isolation = on_isolation
@@ -130,7 +134,9 @@ class Heartbeat(ServiceThread):
             self.report()
             self._report_at = monotonic() + _REPORT_EVERY
         due_at = min(self._beat_at, self._check_at, self._report_at)
-        self._stopping.wait(max(0.0, due_at - monotonic()))
+        pause = max(0.0, due_at - monotonic())
+        if not (self._listener and self._listener.listen_on(self._session.connection, pause)):
+            self._stopping.wait(pause)
 
     def beat(self) -> None:
         """Renew the lease of every attempt in flight, and update the worker's row."""

@@ -1,0 +1,51 @@
+"""Lending: let a thread with an occasional short statement use another thread's session."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+import psycopg
+
+from .sessions import Session
+
+#: Seconds that a borrower waits for the lender's statement, before it connects by itself.
+_LONGEST_WAIT: Final = 0.5
+
+#: By process id and alias. A forked child must not use its parent's.
+_offered: Final[dict[tuple[int, str], Session]] = {}
+
+
+@contextmanager
+def lending(session: Session) -> Iterator[None]:
+    """Offer a session during a block, and then close it. Hold its ``lock`` for each use."""
+    key = os.getpid(), session.alias
+    _offered[key] = session
+    try:
+        yield
+    finally:
+        if _offered.get(key) is session:
+            _offered.pop(key, None)
+        session.close()
+
+
+@contextmanager
+def borrow_instead_of(own: Session) -> Iterator[psycopg.Connection[Any]]:
+    """Close ``own`` and use the session offered for its alias. If none is free, use ``own``."""
+    key = os.getpid(), own.alias
+    lent = _offered.get(key)
+    if lent is not None and lent.lock.acquire(timeout=_LONGEST_WAIT):
+        try:
+            # If the offer has ended meanwhile, nothing would close the session again.
+            if _offered.get(key) is lent:
+                own.close()
+                yield lent.connection
+                return
+        except psycopg.Error as error:
+            lent.note_error(error)
+            raise
+        finally:
+            lent.lock.release()
+    yield own.connection

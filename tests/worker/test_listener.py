@@ -1,0 +1,53 @@
+"""Listening on another thread's connection."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from random import Random
+
+import pytest
+
+from django_pgjobs.store.connections.sessions import Session, SessionOptions, connect
+from django_pgjobs.worker.listener import Listener
+
+
+@pytest.fixture
+def woken():
+    return []
+
+
+@pytest.fixture
+def listener(tables, woken):
+    with closing(Session("default", "own")) as session:
+        yield Listener(
+            session=session, channel="news", wake=woken.append, random=Random(1), is_hosted=True
+        )
+
+
+def test_a_notification_that_arrives_during_a_statement_is_passed_on(listener, woken):
+    with connect("default", "host") as host:
+        listener.listen_on(host, 0)
+        host.execute("NOTIFY news, 'mail'")
+        listener.listen_on(host, 0)
+
+    assert woken == ["", "mail"]
+
+
+def test_waiting_for_a_notification_is_no_response_timeout(listener):
+    with closing(connect("default", "host")) as host:
+        listener.listen_on(host, 0)
+        host.response_timeout = 0
+
+        assert listener.listen_on(host, 1)
+        assert host.response_timeout == 0
+
+
+def test_the_listener_connects_only_if_its_host_has_no_session(listener, woken):
+    listener.take_step()
+    assert woken == []
+
+    with connect("default", "host", SessionOptions(keeps_state=False)) as host:
+        assert not listener.listen_on(host, 0)
+    listener.take_step()
+
+    assert woken == [""]
