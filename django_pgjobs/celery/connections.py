@@ -138,6 +138,17 @@ def _shared(pid: int, alias: str) -> SharedConnections:
     )
 
 
+@contextmanager
+def closing_new_connections() -> Iterator[None]:
+    """Close Django's connections to the shards after a block, if the block has opened them."""
+    unused = [one for alias in get_shards() if (one := connections[alias]).connection is None]
+    try:
+        yield
+    finally:
+        for connection in unused:
+            connection.close()
+
+
 def call_retrying(function: Callable[[], T], policy: Mapping[str, Any]) -> T:
     """Call a function again after an outage. Outside a job, follow one of Celery's policies."""
     if (context := running_job()) is not None:

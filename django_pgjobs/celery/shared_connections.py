@@ -11,7 +11,7 @@ from typing import Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-_SIZE: Final = 4
+SHARED_AT_MOST: Final = 4
 
 #: Seconds after which a caller stops waiting and opens another connection. Those in use may all
 #: be waiting for a lock that the caller's own transaction holds.
@@ -27,7 +27,7 @@ class SharedConnections:
 
     def __init__(self, create: Callable[[], BaseDatabaseWrapper]) -> None:
         self._create, self._pid = create, os.getpid()
-        self._permits = threading.Semaphore(_SIZE)
+        self._permits = threading.Semaphore(SHARED_AT_MOST)
         # Reentrant, because Celery stores results in signal handlers.
         self._lock = threading.RLock()
         #: When each idle connection was returned, in that order.

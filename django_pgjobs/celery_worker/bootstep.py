@@ -90,6 +90,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
                 maintains=TransportOptions.parse(app.conf.broker_transport_options).maintain,
                 sends_alerts=bool(watchers_of(reached)),
                 celery_tasks=worker.tasks,
+                celery_connections=worker.extra_connections,
             )
             checks.run([] if internals.is_worker_stopping() else reached)
             running.enter_context(checks.checkups())

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 import psycopg
+from celery.concurrency import prefork
 
 from ..administration.privacy.erased_tasks import SETTLE
 from ..celery import internals
@@ -15,6 +16,7 @@ from ..celery.broker.options import TransportOptions, orders_queues
 from ..celery.broker.revoking import CELERY_WORKER_SUFFIX
 from ..celery.running.definitions import register
 from ..celery.running.settling import SETTLE_QUEUE
+from ..celery.shared_connections import SHARED_AT_MOST
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES, THREADS
@@ -61,6 +63,15 @@ class CeleryWorker(Worker):
         for feed in self._feeds:
             # As with Redis, a task's priority outranks the order of the queues.
             feed.order.compares_priorities = options.is_strict
+
+    @property
+    def extra_connections(self) -> int:
+        """The connections for reading the bus, and for the starts, sends and results of tasks."""
+        bus = starter = 1
+        slots = internals.slots_of(self._consumer)
+        if isinstance(self._consumer.pool, prefork.TaskPool):
+            return bus + slots
+        return bus + starter + min(slots, SHARED_AT_MOST)
 
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""

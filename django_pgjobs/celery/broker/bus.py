@@ -28,6 +28,8 @@ from kombu.utils import json
 from ...conf import PgJobsSettings, first_shard, get_shards
 from ...definitions.arguments.encryption import decrypt_arguments, encrypt_arguments
 from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
+from ...store.connections.bounded import wait_for_notifications
+from ...store.connections.lending import borrow_instead_of
 from ...store.connections.sessions import Session, SessionOptions, connect_beside
 from ...store.connections.stateless import is_stateless
 from ...store.outages import is_unavailable
@@ -38,6 +40,9 @@ logger: Final = logging.getLogger("django_pgjobs")
 _WRITE_EVERY: Final = 0.1
 _POLL_EVERY: Final = 1.0
 _POLL_UNNOTIFIED: Final = 0.2
+
+#: Seconds between polls for urgent messages with LISTEN, which detect a dropped connection.
+_POLL_URGENT: Final = 10.0
 
 #: Seconds that a thread and its connection outlast their work. Celery's heartbeat comes every 2.
 _LINGER: Final = 3.0
@@ -92,10 +97,11 @@ class Subscription:
     """Receives an exchange's messages whose routing keys match a regular expression.
 
     Between ``open`` and ``close``, another thread passes them through ``amend``, adds them to
-    ``inbox`` and calls ``wake``.
+    ``inbox`` and calls ``wake``. With ``is_urgent``, every message comes with a notification.
     """
 
-    def __init__(self, exchange: str, pattern: str) -> None:
+    def __init__(self, exchange: str, pattern: str, *, is_urgent: bool = False) -> None:
+        self.is_urgent = is_urgent
         self.inbox: deque[dict[str, Any]] = deque(maxlen=_BACKLOG)
         self.wake: Callable[[], None] = lambda: None
         self.amend: Callable[[Any], Any] = lambda message: message
@@ -166,14 +172,14 @@ class _OnDemand:
                         self._thread = None
                         return
                 try:
-                    self._step(session.connection)
+                    self._step(session)
                     outage.end()
                 except psycopg.Error as error:
                     session.note_error(error)
                     outage.note(error)
                     sleep(_POLL_EVERY)
 
-    def _step(self, connection: psycopg.Connection[Any]) -> None:
+    def _step(self, session: Session) -> None:
         raise NotImplementedError
 
 
@@ -183,18 +189,27 @@ class _Reader(_OnDemand):
     def __init__(self, pid: int) -> None:
         self.subscriptions: set[Subscription] = set()
         self._listening: psycopg.Connection[Any] | None = None
+        #: The urgent subscriptions that have been read since the last notification.
+        self._up_to_date: set[Subscription] = set()
+        self._poll_at = 0.0
         super().__init__(self.subscriptions, listens=True)
 
-    def _step(self, connection: psycopg.Connection[Any]) -> None:
+    def _step(self, session: Session) -> None:
+        connection, is_quiet = session.connection, False
         if is_stateless(connection):
             sleep(_POLL_UNNOTIFIED)
         elif connection is self._listening:
-            list(connection.notifies(timeout=_POLL_EVERY, stop_after=1))
+            is_quiet = not wait_for_notifications(connection, _POLL_EVERY)
         else:
             connection.execute(f"LISTEN {CHANNEL}")
             self._listening = connection
-        for subscription in self.subscriptions.copy():
+        if not is_quiet or monotonic() >= self._poll_at:
+            self._up_to_date.clear()
+            self._poll_at = monotonic() + _POLL_URGENT
+        for subscription in self.subscriptions - self._up_to_date:
             subscription.read(connection)
+            if subscription.is_urgent:
+                self._up_to_date.add(subscription)
 
 
 class _Writer(_OnDemand):
@@ -208,8 +223,10 @@ class _Writer(_OnDemand):
         # The children of the prefork pool skip atexit.
         worker_process_shutdown.connect(lambda **kwargs: self._write_rest(), weak=False)
 
-    def _step(self, connection: psycopg.Connection[Any]) -> None:
-        self._write(connection)
+    def _step(self, session: Session) -> None:
+        if self.backlog:
+            with borrow_instead_of(session) as connection:
+                self._write(connection)
         sleep(_WRITE_EVERY)
 
     def _write_rest(self) -> None:

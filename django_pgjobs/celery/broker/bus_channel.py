@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import nullcontext
 from functools import partial
 from queue import Empty
 from typing import Any, Final
@@ -15,7 +16,13 @@ from kombu.transport import virtual
 
 from ...store.celery_bus import BusMessage
 from ..bookkeeping import joined_connection, joins_transaction
-from ..connections import ONE_RETRY, call_blocking, call_retrying, is_in_test
+from ..connections import (
+    ONE_RETRY,
+    call_blocking,
+    call_retrying,
+    closing_new_connections,
+    is_in_test,
+)
 from ..internals import CLIENT
 from ..loading import find_app
 from . import bus, control
@@ -89,9 +96,7 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
         """Answer a command for our own workers, and broadcast it if Celery's are running."""
         message.accept = {message.content_type}
         command = message.decode()
-        answer = call_blocking(
-            lambda: call_retrying(lambda: control.carry_out(command), ONE_RETRY)
-        )
+        answer = call_blocking(partial(_carry_out, command))
         if (reply_to := command.get("reply_to")) is None:
             if answer.is_for_celery:
                 send = _send_revoke if _is_plain_revoke(command) else bus.send
@@ -141,7 +146,8 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
             )
         # Only a topic exchange has a pattern.
         _, pattern, _ = self.typeof(exchange).prepare_bind(queue, exchange, key, None)
-        subscription = bus.Subscription(exchange, pattern or "")
+        is_urgent = not _is_for_events(exchange)
+        subscription = bus.Subscription(exchange, pattern or "", is_urgent=is_urgent)
         call_blocking(subscription.open)
         return subscription
 
@@ -175,6 +181,12 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
     def _delete(self, queue: str, exchange: str, *binding: Any, **kwargs: Any) -> None:
         table = self.get_table(exchange)
         table[:] = [one for one in table if one != binding]
+
+
+def _carry_out(command: dict[str, Any]) -> control.Answer:
+    # A worker greets the others from its main thread, which has no other use for a connection.
+    with closing_new_connections() if command["method"] == "hello" else nullcontext():
+        return call_retrying(lambda: control.carry_out(command), ONE_RETRY)
 
 
 def _is_for_events(exchange: str) -> bool:

@@ -96,6 +96,9 @@ def carry_out(command: dict[str, Any]) -> Answer:
 
 def count(queue: str) -> int:
     """Return how many jobs are ready to run in a queue."""
+    # A worker asks this of its queue of commands, and would keep the connection for good.
+    if queue.endswith(".pidbox"):
+        return 0
     return sum(ask_each(lambda: ActiveJob.objects.pending().of_queue(queue).count()).values())
 
 

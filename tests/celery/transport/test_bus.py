@@ -24,8 +24,9 @@ from .test_roles import acting_as
 def subscribe(quiet_bus):
     with ExitStack() as stack:
 
-        def subscribe(pattern=""):
-            subscription = stack.enter_context(closing(bus.Subscription("news", pattern)))
+        def subscribe(pattern="", **options):
+            subscription = bus.Subscription("news", pattern, **options)
+            stack.enter_context(closing(subscription))
             subscription.open()
             return subscription
 
@@ -63,6 +64,20 @@ def test_an_urgent_message_does_not_wait_for_a_poll(subscribe, monkeypatch, conn
 
     subscription.close()
     connection.execute(f"NOTIFY {CHANNEL}")
+
+
+def test_only_a_notification_makes_the_reader_look_for_urgent_messages(subscribe, monkeypatch):
+    monkeypatch.setattr(bus, "_POLL_URGENT", 10 * PATIENCE)
+    urgent, polled = subscribe("both", is_urgent=True), subscribe()
+
+    # The reader is past its first read after two messages, and past the third after two more.
+    for count, key in enumerate(["one", "one", "both", "one", "one"], 1):
+        bus.send(bus.pack("silent", "news", key, is_urgent=False))
+        received(polled, count)
+    assert not urgent.inbox
+
+    bus.send(bus.pack("notified", "news", "both"))
+    assert received(urgent, 2) == ["silent", "notified"]
 
 
 def test_a_message_that_commits_after_its_successor_is_read_once(connect):
