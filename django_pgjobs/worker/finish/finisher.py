@@ -133,6 +133,11 @@ class Finisher(ServiceThread):
         self._reports.stop(timeout=timeout)
 
     def _run(self) -> None:
+        try:
+            # Before handlers can take the last connections that the server allows.
+            _ = self._session.connection
+        except psycopg.Error as error:
+            logger.warning("Connecting for outcomes failed, will retry: %s", describe(error))
         with lending(self._session):
             super()._run()
 
