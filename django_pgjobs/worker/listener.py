@@ -97,14 +97,13 @@ class _Receiver:
 
     def receive(self, connection: psycopg.Connection[Any], seconds: float) -> None:
         """Pass on the notifications that have arrived, or wait up to ``seconds`` for one."""
-        if connection is not self._listening:
+        is_new = connection is not self._listening
+        # Repeating it changes nothing, but detects a connection that was dropped silently.
+        if is_new or monotonic() >= self._check_at:
             connection.execute(sql.SQL("LISTEN {}").format(sql.Identifier(self._channel)))
             self._listening = connection
             self._check_at = monotonic() + _CHECK_EVERY
+        if is_new:
             self._wake("")
         for queue in wait_for_notifications(connection, seconds):
             self._wake(queue)
-        if monotonic() >= self._check_at:
-            # Waiting doesn't detect a connection that was dropped silently.
-            connection.execute("SELECT 1")
-            self._check_at = monotonic() + _CHECK_EVERY

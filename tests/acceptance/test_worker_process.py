@@ -335,7 +335,9 @@ def test_a_sleeping_worker_is_woken_when_its_job_commits(processes):
 
 
 def test_a_worker_whose_listener_was_killed_listens_again(processes):
-    processes.worker(durations={"POLL_INTERVAL": 300.0})
+    # A heartbeat would replace LISTEN as the connection's last query.
+    seldom = {"POLL_INTERVAL": 300.0, "HEARTBEAT_INTERVAL": 300.0, "LEASE_DURATION": 900.0}
+    processes.worker(durations=seldom)
     wait_for_sleep(processes)
     query = (
         "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity "
