@@ -12,7 +12,7 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from random import Random
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
 import psycopg
 from psycopg import errors
@@ -110,6 +110,7 @@ class Finisher(ServiceThread):
         self._locked: list[Ended] = []
         self._retry_locked_at = 0.0
         self._stop_requested = False
+        self._reserved: psycopg.Connection[Any] | None = None
         self.deaths = 0
 
     def start(self) -> None:
@@ -135,7 +136,7 @@ class Finisher(ServiceThread):
     def _run(self) -> None:
         try:
             # Before handlers can take the last connections that the server allows.
-            _ = self._session.connection
+            self._reserved = self._session.connection
         except psycopg.Error as error:
             logger.warning("Connecting for outcomes failed, will retry: %s", describe(error))
         with lending(self._session):
@@ -152,7 +153,17 @@ class Finisher(ServiceThread):
         while self._batches:
             self._note_progress()
             with self._session.lock:
+                self._check_reserved()
                 self._write_first()
+
+    def _check_reserved(self) -> None:
+        """Before the first outcome, drop the connection if it has broken since the start."""
+        reserved, self._reserved = self._reserved, None
+        if reserved is not None:
+            try:
+                reserved.execute("SELECT 1")
+            except psycopg.Error as error:
+                self._session.note_error(error)
 
     def _write_first(self) -> None:
         """Write the first batch. If the server rejects it, replace it with smaller batches."""
