@@ -79,7 +79,7 @@ migrations: $(READY) ## check that models and migrations agree
 	$(BIN)/python tools/postgres.py run -- $(BIN)/python -m django makemigrations --check --dry-run
 
 ### Generated files
-.PHONY: reference messages grants
+.PHONY: reference messages grants plans
 
 reference: $(READY) ## generate the API, settings and signals pages from the source
 	$(BIN)/python -m tools.reference
@@ -89,6 +89,9 @@ messages: $(READY) ## bring the translations up to date with the texts
 
 grants: $(READY) ## derive the privileges of database roles from the statements
 	$(BIN)/python tools/grants.py
+
+plans: $(READY) ## write a migration with cached plans for the frequent statements that have changed
+	$(BIN)/python -m tools.plans
 
 ### Long searches (CONTRIBUTING.md says which to run after which change)
 .PHONY: model combinations replays explore interruptions outages chaos kills soak brokers tour old-bugs

@@ -14,6 +14,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
 from ..gate_names import DEBOUNCE, GROUP, KEY
+from ..migrations._sql import created_names
+from ..sql.plans import PREFIX
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
 
 #: What the processes of each role do.
@@ -90,7 +92,9 @@ def role_script(
     note = "-- Run as a superuser, or as an administrator who is a member of the tables' owner."
     lines = ["BEGIN;", note, f"SET LOCAL search_path = {schemas};"]
     lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
-    lines += [f"GRANT EXECUTE ON FUNCTION {_FUNCTIONS} TO {name};" for name in quoted.values()]
+    plans = sorted(one for one in created_names(kinds=["FUNCTION"]) if one.startswith(PREFIX))
+    functions = ", ".join([_FUNCTIONS, *plans])
+    lines += [f"GRANT EXECUTE ON FUNCTION {functions} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
     if "maintenance" in quoted:
         lines += _membership(owner, quoted["maintenance"])

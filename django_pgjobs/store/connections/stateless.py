@@ -22,8 +22,10 @@ from contextlib import contextmanager
 from typing import Any, Final, Self, cast
 
 import psycopg
+from psycopg import errors
 from psycopg.pq import TransactionStatus
 
+from ...sql.plans import function_calls
 from .bounded import BoundedConnection
 from .hidden_values import HideErrorDetails, details_hidden
 from .pipelines import Statement, can_pipeline, execute_pipelined
@@ -51,6 +53,18 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
     def execute_together(self, statements: Sequence[tuple[Any, Params]]) -> Self:
         """Execute statements in one transaction; the result of the first is number 2."""
         connection = cast("StatelessConnection", self.connection)
+        calls = [(_call_for(query), params) for query, params in statements]
+        if connection.calls_functions and calls != list(statements):
+            try:
+                return self._send(connection, calls)
+            except (errors.UndefinedFunction, errors.InsufficientPrivilege):
+                # Nothing was committed. The statements work without that migration or grant.
+                connection.calls_functions = False
+        return self._send(connection, statements)
+
+    def _send(
+        self, connection: StatelessConnection, statements: Sequence[tuple[Any, Params]]
+    ) -> Self:
         settings = settings_statement(connection.settings, is_local=True)
         bound = [self.mogrify(*statement) for statement in (settings, *statements)]
         with _no_transaction_left(self.connection):
@@ -63,9 +77,11 @@ class StatelessConnection(BoundedConnection):
 
     Attributes:
         settings: of each transaction.
+        calls_functions: whether it uses the cached plans of sql/plans.py.
     """
 
     settings: dict[str, str]
+    calls_functions = True
 
     @contextmanager
     def transaction(
@@ -118,6 +134,10 @@ def execute_together(
     # If the client freezes in between, idle_in_transaction_session_timeout releases its locks.
     with details_hidden(), connection.transaction():
         return _execute_each(connection, statements)
+
+
+def _call_for(query: Any) -> Any:
+    return function_calls().get(query, query) if isinstance(query, str) else query
 
 
 def _execute_each(

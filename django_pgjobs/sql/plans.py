@@ -1,0 +1,52 @@
+"""Cached plans behind a pooler: the most frequent statements also exist as PL/pgSQL functions.
+
+Nothing can be prepared there, and planning a claim takes ten times as long as running it. But a
+server session keeps the plans of a function's statements, whichever client calls it.
+
+``make plans`` generates the functions from the SQL files. Each name has a hash of the statement,
+so a release can never call another release's version of it.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from hashlib import sha256
+from typing import Final
+
+from . import statement
+
+PREFIX: Final = "pgjobs_plan_"
+
+#: The statements that run for every job, or every second.
+PLANNED: Final = (
+    "claim/claim_jobs",
+    "claim/claim_jobs_of_tenant",
+    "claim/poll_queues",
+    "claim/stage_jobs",
+    "finish/complete_jobs",
+    "maintain/find_maintenance_work",
+)
+
+
+def function_name(name: str) -> str:
+    """Return the name of the function whose body is the statement ``name``."""
+    digest = sha256(statement(name).encode()).hexdigest()
+    return f"{PREFIX}{name.rpartition('/')[2]}_{digest[:8]}"
+
+
+def parameter_types(name: str) -> dict[str, str]:
+    """Return the type of each parameter of a statement, in the order of their first use."""
+    return dict(re.findall(r"%\((\w+)\)s::(\w+(?:\[\])?)", statement(name)))
+
+
+@cache
+def function_calls() -> dict[str, str]:
+    """Map the text of each planned statement to a call with the same parameters and result."""
+    return {statement(name): _call(name) for name in PLANNED}
+
+
+def _call(name: str) -> str:
+    comment, end, _ = statement(name).partition("*/")
+    arguments = ", ".join(f"%({key})s::{kind}" for key, kind in parameter_types(name).items())
+    return f"{comment}{end} SELECT * FROM {function_name(name)}({arguments})"  # noqa: S608
