@@ -31,7 +31,7 @@ from ..access.audit import record
 from ..access.tenants import tenants_of
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
-from ..privacy.erased_tasks import REASON, find_erasable_hooks, keeping_outlines
+from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
 from .cancellations import cancel
 from .reasons import check_reason
@@ -139,7 +139,7 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
         # A job may have been redriven meanwhile.
         done.running += _unfinished(part)
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
-            search.tasks.erase_results(_task_ids(part))
+            search.tasks.erase_results(find_task_ids(part))
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
@@ -210,11 +210,6 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
 
 def _unfinished(ids: list[JobId]) -> list[Any]:
     return sorted(ActiveJob.objects.filter(pk__in=ids).values_list("pk", flat=True))
-
-
-def _task_ids(ids: list[JobId]) -> list[str]:
-    tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery")
-    return [str(meta["celery"]) for meta in tasks.values_list("meta", flat=True)]
 
 
 def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:

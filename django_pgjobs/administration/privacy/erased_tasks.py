@@ -19,9 +19,10 @@ from ...definitions.registry import registry
 from ...exceptions import PgJobsError
 from ...models import ActiveJob, CompletedJob
 from ...states import SETTLE as SETTLE  # noqa: PLC0414
+from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
-from .task_formats import read_message
+from .task_formats import read_message, walk
 
 #: The hook's queue, which every worker serves.
 SETTLE_QUEUE: Final = "pgjobs.celery"
@@ -50,6 +51,20 @@ def find_erasable_hooks(ids: Iterable[JobId], *, scrub: bool = False) -> dict[Jo
             for table in (ActiveJob, CompletedJob) if scrub and meta else ():
                 table.objects.filter(pk=hook_id).update(meta=None)
     return hooks
+
+
+def find_task_ids(ids: list[JobId]) -> list[str]:
+    """Return the task ids under which Celery has stored the results and errors of these jobs."""
+    tasks = CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery")
+    found = [str(meta["celery"]) for meta in tasks.values_list("meta", flat=True)]
+    # Celery copies an error to the rest of the task's chain, and to the body of its chord.
+    for job in tasks.filter(status=JobStatus.DEAD):
+        outline = outline_of(job, with_custom=True) or {}
+        parts = walk([outline.get("chain"), outline.get("chord")])
+        found += [
+            str(one["task_id"]) for one in parts if isinstance(one, dict) and "task_id" in one
+        ]
+    return found
 
 
 @contextmanager

@@ -266,6 +266,21 @@ class TestResults:
         assert erased(arguments={"x": 42}) == 1
         assert result.state == "PENDING"
 
+    def test_a_failed_chord_loses_its_copy_of_the_error(self, app):
+        theirs = chord([tasks.add.s(42, None), tasks.add.s(1, 2)], tasks.keep.s(), app=app).delay()
+        other = chord([tasks.add.s(43, None), tasks.add.s(1, 2)], tasks.keep.s(), app=app).delay()
+        run_jobs(raise_errors=False)
+
+        assert erased(arguments={"x": 42}) == 1
+        assert (theirs.state, other.state) == ("PENDING", "FAILURE")
+
+    def test_a_failed_chain_loses_its_copies_of_the_error(self):
+        result = (tasks.add.s(42, None) | tasks.keep.s() | tasks.keep.s()).delay()
+        run_jobs(raise_errors=False)
+
+        assert erased(arguments={"x": 42}) == 1
+        assert (result.parent.state, result.state) == ("PENDING", "PENDING")
+
     def test_an_open_chord_loses_its_copy_and_fails(self, app):
         header = [tasks.add.s("Mal", "colm"), tasks.add.s(1, 2).set(countdown=60)]
         result = chord(header, tasks.keep.s(), app=app).delay()
