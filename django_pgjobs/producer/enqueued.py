@@ -204,6 +204,8 @@ class EnqueuedJob(_StateCache):
     def cancel(self, *, reason: str = "", user: Actor = None, children: bool = False) -> bool:
         """Cancel the job, or ask it to stop if it is running. See ``operations.cancel``.
 
+        With ``children``, also cancel the jobs that a workflow has enqueued, or commits later.
+
         Returns:
             False if nothing changed, usually because the job had already finished.
         """
