@@ -20,7 +20,7 @@ WITH gone AS MATERIALIZED (
     FOR UPDATE SKIP LOCKED
 ),
 -- What keep_successors has saved for jobs that have finished since.
-outcomes AS (
+outcomes AS MATERIALIZED (
     @prune(pgjobs_batch_outcomes, pgjobs_batch_outcomes.batch_id < 0 AND NOT @is_unfinished(-pgjobs_batch_outcomes.batch_id))
 )
 DELETE FROM job_keys
