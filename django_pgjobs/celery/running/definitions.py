@@ -17,6 +17,7 @@ from celery.utils.time import rate
 from ...administration.privacy.erased_tasks import SETTLE
 from ...administration.privacy.task_search import PARAMETERS
 from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
 from ...definitions.gates.limits import Limit
 from ...definitions.pools import PROCESSES, THREADS
@@ -93,6 +94,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
         run_task(task, context, envelope, body)
 
     vars(run)[PARAMETERS] = cache(partial(_positional_parameters, task))
+    vars(run)[TIME_LIMIT] = task.time_limit or task.soft_time_limit
     retry_on: list[type[Exception]] = []
     if task.acks_late:
         retry_on = [ProcessDied] if _acks_on_timeout(task) else [ProcessDied, JobTimeout]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, ClassVar
+from typing import TYPE_CHECKING, ClassVar, Final
 
 from ...outcomes import suspension_in
 from ...states import Outcome
@@ -11,6 +11,9 @@ from ...states import Outcome
 if TYPE_CHECKING:
     from ...store.finish import Ending
     from .context import JobContext
+
+#: An attribute of a task's handler: the time limit that the task declares, in seconds, or None.
+TIME_LIMIT: Final = "task_time_limit"
 
 
 class Lifecycle:

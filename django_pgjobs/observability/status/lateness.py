@@ -14,6 +14,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
 from ...gate_names import BATCH, JOB, LIMIT
@@ -136,6 +137,8 @@ def seems_hung(run: stuck.LongRun, usual: UsualTime | None, *, share: float = 1)
     """
     definition = registry.find(run.job_name)
     timeout = definition.timeout if definition else None
+    if definition and (seconds := getattr(definition.function, TIME_LIMIT, None)):
+        timeout = timedelta(seconds=float(seconds))
     pause = definition.progress_timeout if definition else None
     if (timeout and run.age <= timeout) or (pause and run.idle_for <= pause):
         return False
