@@ -59,6 +59,9 @@ EXPECTED = "expected"
 #: The name of the hook that tells Celery of a task's end.
 SETTLE = "django_pgjobs.celery.settle"
 
+#: The jobs that deliver outbox events.
+EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2
 

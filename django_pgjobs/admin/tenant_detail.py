@@ -18,14 +18,14 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import is_own, tenants_of
 from ..conf import get_settings
 from ..models import CronSchedule, Limit, Quota, TenantConfig
-from ..states import JobStatus
+from ..states import EVENT_JOBS, JobStatus
 from .common.base import LinkedAdmin, may_see_payloads
 from .common.links import admin_url
 from .common.pagers import Pager
 from .common.tenant_names import names_of, tenant_in
 from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
-from .jobs.columns import COLUMNS, EVENT_JOBS, Column
+from .jobs.columns import COLUMNS, Column
 from .jobs.facts import read_facts
 from .jobs.filters import JobFilter
 from .jobs.list_page import TITLES, read_page_in_time, rows_of

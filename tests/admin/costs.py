@@ -58,6 +58,10 @@ BUDGETS = {
     "tenants": Budget(120_000, RECENT),
     "names": Budget(110_000),
     # The percentiles read up to 1,000 finished jobs of the last day or week.
+    # Four searches of the job list.
+    "tenant": Budget(650_000, 2 * ALL),
+    # The newest unfinished jobs, and an index entry per tenant and partition.
+    "tenants all": Budget(130_000, ALL),
     "name": Budget(112_000, 3),
     "name week": Budget(112_000, 9),
     "workers": Budget(200),

@@ -36,6 +36,7 @@ class Mutant(NamedTuple):
 BULK = "admin/test_bulk.py::test_"
 DIRECT = "admin/test_direct_actions.py::test_"
 NAMES = "admin/test_job_names.py::test_"
+TRENDS = "admin/test_trends.py::test_"
 STEPS = "admin/test_steps.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
@@ -82,6 +83,24 @@ MUTANTS = {
         "if history is None\n",
         "if False\n",
         NAMES + "the_figures_need_the_permission_to_view_finished_jobs",
+    ),
+    "releases that cover other tenants": Mutant(
+        "admin/job_names/pages.py",
+        "self.sees_all and self.history is not None",
+        "self.history is not None",
+        TRENDS + "releases_are_hidden_from_users_who_see_only_some_jobs",
+    ),
+    "releases without the history": Mutant(
+        "admin/job_names/pages.py",
+        "self.sees_all and self.history is not None",
+        "self.sees_all",
+        TRENDS + "releases_are_hidden_from_users_who_see_only_some_jobs",
+    ),
+    "percentiles that cover other tenants": Mutant(
+        "admin/job_names/pages.py",
+        "read_percentiles(name, history,",
+        "read_percentiles(name, CompletedJob.objects.all(),",
+        TRENDS + "percentiles_cover_the_visible_completed_jobs",
     ),
     "enqueueing for another tenant": Mutant(
         "administration/operations/enqueueing.py",

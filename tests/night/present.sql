@@ -50,6 +50,14 @@ INSERT INTO cron_schedules (id, name, job_name, cron_expression, timezone, next_
 SELECT n, 'report-' || n, 'tests.noop', n || ' * * * *', 'Europe/Vienna', now() + n * interval '1 h', {finished} - n, n < 6
 FROM generate_series(1, 6) AS n;
 
+-- Tenant 200 has a schedule, a quota and a webhook.
+UPDATE cron_schedules SET tenant_id = 200 WHERE id = 2;
+INSERT INTO enqueue_quotas (tenant_id, max_backlog) VALUES (200, 50000);
+UPDATE jobs_completed
+SET job_name = 'django_pgjobs.outbox.send',
+    payload = jsonb_build_object('type', 'orders.placed', 'host', 'hooks.customer.example', 'target', 'hooks')
+WHERE id = (SELECT max(id) FROM jobs_completed WHERE tenant_id = 200);
+
 INSERT INTO cron_runs (schedule_id, slot_at, recorded_at, job_id)
 SELECT 1 + mod(id, 6), created_at, created_at, id FROM jobs_completed WHERE id > {finished} - 600;
 

@@ -27,7 +27,7 @@ from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
-from ...states import JobStatus
+from ...states import EVENT_JOBS, JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
 from .lists import State, Suspension
@@ -35,8 +35,7 @@ from .lists import State, Suspension
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW: Final = 100
 
-#: The jobs that deliver outbox events, and the arguments that tell their events apart.
-EVENT_JOBS: Final = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+#: The arguments that tell outbox events apart.
 _OF_EVENTS: Final = ("type", "host", "target", "key")
 
 _RIGHT: Final = "pg-num"

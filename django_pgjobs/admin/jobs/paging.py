@@ -10,8 +10,8 @@ from django.db import models
 from django.db.models import Case, F, Func, IntegerField, When
 
 from ...models import ActiveJob, CompletedJob
+from ...states import EVENT_JOBS
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
-from .columns import EVENT_JOBS
 from .filters import JobFilter
 from .lists import ALL, BY_STATUS, JobList, State
 

@@ -29,6 +29,7 @@ from ...exceptions import (
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from ...models.steps import VALUE_COLUMNS, JobCursor, JobMessage, JobStep
+from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within
@@ -48,8 +49,7 @@ _WINDOW: Final = 10_000
 #: The payload key under which a ``django.tasks`` task stores its keyword arguments.
 _TASK_KWARGS: Final = "kwargs"
 
-#: The jobs that deliver outbox events, and the payload key of an event's data.
-_EVENT_JOBS: Final = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+#: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
 
 #: The columns that may contain personal data.
@@ -169,7 +169,7 @@ class Search:
         places = (
             (rows, F("payload")),
             (rows, KeyTransform(_TASK_KWARGS, "payload")),
-            (rows.filter(job_name__in=_EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
+            (rows.filter(job_name__in=EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
         )
         for name, wanted in self.arguments:
             for candidates, parent in places:
@@ -231,7 +231,7 @@ class Search:
 
     def _matches(self, payload: Any, job_name: str) -> bool:
         places = [payload]
-        if job_name in _EVENT_JOBS and isinstance(payload, dict):
+        if job_name in EVENT_JOBS and isinstance(payload, dict):
             places.append(payload.get(_EVENT_DATA))
         if any(_has_argument(place, *argument) for place in places for argument in self.arguments):
             return True
