@@ -17,18 +17,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from random import Random
 from time import monotonic
-from typing import Any, Final
-
-import psycopg
-from psycopg import sql
+from typing import Final
 
 from ...store.claim import list_queues, mark_idle, wake_idle_workers
 from ...store.connections.poolers import is_transaction_pooled, report_pooler
-from ...store.connections.sessions import Session
-from ...store.connections.stateless import is_stateless
-from ..service_thread import ServiceThread
 from .context import ClaimContext
 
 #: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
@@ -57,12 +50,6 @@ BUSY_AFTER: Final = 0.3
 
 #: Seconds without a free slot for a queue before a worker withdraws its mark for that queue.
 FULL_AFTER: Final = 0.005
-
-#: Seconds that the listener waits for a notification before it checks whether to stop.
-_LISTEN_TIMEOUT: Final = 1.0
-
-#: Seconds between the listener's checks that its connection is still alive.
-_CHECK_EVERY: Final = 30.0
 
 
 class IdleBackoff:
@@ -226,53 +213,3 @@ class Sleeper(IdleBackoff):
         connection, worker_id = self._context.session.connection, self._context.worker_id
         is_listed = mark_idle(connection, worker_id=worker_id, queues=queues)
         self.note_marked(queues if is_listed else frozenset())
-
-
-class Listener(ServiceThread):
-    """The thread that calls ``wake`` with the queue of each notification on ``channel``.
-
-    ``wake`` must not block. It is also called with an empty name after each (re)connect, because
-    notifications may have been missed. The listener never stays in a transaction: that would
-    fill up the server's notification queue.
-    """
-
-    def __init__(
-        self, *, session: Session, channel: str, wake: Callable[[str], None], random: Random
-    ) -> None:
-        super().__init__(
-            "pgjobs-listener",
-            session=session,
-            failure_message="Listening failed, will retry",
-            random=random,
-        )
-        self._channel = channel
-        self._wake = wake
-        self._listening: psycopg.Connection[Any] | None = None
-        self._check_at = 0.0
-
-    def stop(self, *, timeout: float = 2 * _LISTEN_TIMEOUT) -> None:
-        """Stop the thread."""
-        super().stop(timeout=timeout)
-
-    def _step(self) -> None:
-        connection = self._session.connection
-        if is_stateless(connection):
-            # A later connection may have a session of its own.
-            self._session.close()
-            self._wake("")
-            self._stopping.wait(_CHECK_EVERY)
-            return
-        if connection is not self._listening:
-            connection.execute(sql.SQL("LISTEN {}").format(sql.Identifier(self._channel)))
-            self._listening = connection
-            self._check_at = monotonic() + _CHECK_EVERY
-            self._wake("")
-        for notification in connection.notifies(timeout=_LISTEN_TIMEOUT, stop_after=1):
-            self._wake(notification.payload)
-        if monotonic() >= self._check_at:
-            # Nothing else would detect a connection that was dropped silently.
-            connection.execute("SELECT 1")
-            self._check_at = monotonic() + _CHECK_EVERY
-
-    def _after_error(self) -> None:
-        self._listening = None
