@@ -15,8 +15,8 @@ from psycopg import sql
 
 from ..gate_names import DEBOUNCE, GROUP, KEY
 from ..migrations._sql import created_names
-from ..sql.plans import PREFIX
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
+from ..store.roles import is_plan_function
 
 #: What the processes of each role do.
 ROLES: Final = {
@@ -92,7 +92,7 @@ def role_script(
     note = "-- Run as a superuser, or as an administrator who is a member of the tables' owner."
     lines = ["BEGIN;", note, f"SET LOCAL search_path = {schemas};"]
     lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
-    plans = sorted(one for one in created_names(kinds=["FUNCTION"]) if one.startswith(PREFIX))
+    plans = sorted(filter(is_plan_function, created_names(kinds=["FUNCTION"])))
     functions = ", ".join([_FUNCTIONS, *plans])
     lines += [f"GRANT EXECUTE ON FUNCTION {functions} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
