@@ -5,6 +5,8 @@ Admission keeps them from starting. This ends those that no worker is about to c
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from datetime import timedelta
 from itertools import chain, islice
 from typing import Final
 
@@ -12,8 +14,22 @@ from ..producer.unblocking import cancel_late_children
 from ..states import JobStatus
 from ..store.children import check_children, list_children, schedule_sweeps, take_sweeps
 from ..store.execute import Executor, JobId, open_transaction
+from .service import Report
 
 _CHECKS_AT_ONCE: Final = 5_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChildSweeper:
+    """Cancels late children. It sleeps unless a sweep is due."""
+
+    interval: timedelta = timedelta(seconds=10)
+    name: str = "children"
+
+    def run_once(self, connection: Executor, *, batch_size: int) -> Report:
+        """Cancel one batch."""
+        ended = sweep_children(connection, limit=batch_size)
+        return Report(touched=ended, is_full=len(ended) >= batch_size)
 
 
 def sweep_children(connection: Executor, *, limit: int) -> list[JobId]:

@@ -59,6 +59,7 @@ from .bloat.epochs import EpochKeeper
 from .bloat.reindexer import STATEMENT_TIMEOUT, Reindexer
 from .bulk_actions import BulkActor
 from .celery_results import ResultPruner
+from .children import ChildSweeper
 from .cron.overdue_schedules import ScheduleWatch
 from .cron.scheduler import Scheduler, SlotPruner
 from .inspector import Inspector
@@ -178,6 +179,7 @@ class Maintainer:
             ),
             BulkActor(),
             Expirer(),
+            ChildSweeper(),
             GatePruner(),
             MinutePruner(),
             ResultPruner(),

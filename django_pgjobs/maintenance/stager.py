@@ -13,7 +13,6 @@ from .. import signals
 from ..store.claim import list_queues, stage_jobs, wake_idle_workers
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import expire_jobs
-from .children import sweep_children
 from .service import Report
 
 #: How many idle workers to wake per queue with pending jobs. One is too few, because a worker that
@@ -46,7 +45,7 @@ class Stager:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expirer:
-    """Cancels jobs that have not started by their ``expires_at``, and late children."""
+    """Cancels jobs that have not started by their ``expires_at``."""
 
     interval: timedelta = timedelta(seconds=10)
     name: str = "expirer"
@@ -55,8 +54,7 @@ class Expirer:
         """Expire one batch."""
         expired = expire_jobs(connection, limit=batch_size)
         self.report(expired)
-        ended = [*expired, *sweep_children(connection, limit=batch_size)]
-        return Report(touched=ended, is_full=len(ended) >= batch_size)
+        return Report(touched=expired, is_full=len(expired) >= batch_size)
 
     @classmethod
     def report(cls, expired: Sequence[JobId]) -> None:

@@ -195,6 +195,11 @@ WORK = {
     ("scheduler", "new"): (None, factories.CronScheduleFactory),
     ("scheduler", "due"): (later_schedule, "UPDATE cron_schedules SET next_run_at = now()"),
     ("scheduler", "queued"): (later_schedule, "UPDATE cron_schedules SET queued_slot_at = now()"),
+    ("children", "sweep"): (
+        None,
+        "INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, "
+        "expires_at) VALUES (0, 'pgjobs: sweep', 'a', 0, now(), now() + interval '1 year')",
+    ),
     ("bulk acts", "new"): (
         None,
         "INSERT INTO bulk_acts (id, act, asked_by, reason, wanted, total, until_id) "

@@ -5,6 +5,6 @@
 -- Returns `job_id` of each.
 -- Locks   job_keys rows, SKIP LOCKED, until commit.
 -- Index   job_keys_pkey, jobs_active_pkey
-@prune(job_keys, job_keys.tenant_id = 0 AND job_keys.job_name = @sweep_name() AND job_keys.taken_at <= statement_timestamp()
+@prune(job_keys, @is_sweep_due(job_keys)
     AND (SELECT job.cancel_requested FROM jobs_active AS job WHERE job.id = job_keys.job_id) IS NOT TRUE)
 RETURNING job_keys.job_id

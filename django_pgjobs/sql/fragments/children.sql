@@ -12,6 +12,9 @@
 -- sweep_name(): the job_name of the reminders to look for late children.
 'pgjobs: sweep'
 
+-- is_sweep_due(row): whether a row of job_keys is such a reminder, and its time has come.
+(@row.tenant_id = 0 AND @row.job_name = @sweep_name() AND @row.taken_at <= statement_timestamp())
+
 -- requests_of(workflow): the `token` of each request for a workflow, and the `tenant` that it is limited to, or ''.
 (
     SELECT split_part(kept.idempotency_key, ' ', 1) AS token, split_part(kept.idempotency_key, ' ', 2) AS tenant

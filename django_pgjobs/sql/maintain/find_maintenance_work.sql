@@ -44,6 +44,7 @@ FROM pending, facts, LATERAL (VALUES
         OR (SELECT min(expires_at) FROM limit_uses) < statement_timestamp(),
         CASE WHEN @is_any_blocked(@JOB_GATE) OR @is_any_blocked(@BATCH_GATE) THEN facts.claims::text || facts.writes END),
     ('scheduler', EXISTS (SELECT FROM cron_schedules WHERE @is_schedule_due(cron_schedules, statement_timestamp())), NULL),
+    ('children', EXISTS (SELECT FROM job_keys WHERE @is_sweep_due(job_keys)), NULL),
     ('bulk acts', EXISTS (SELECT FROM bulk_acts WHERE ended_at IS NULL), NULL),
     -- A restore without the sequences leaves rows in epochs that don't exist yet.
     ('epochs', @next_value_if(jobs_active, epoch, facts.epoch, status = 'pending') IS NOT NULL
