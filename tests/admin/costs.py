@@ -51,17 +51,20 @@ RECENT, ALL = 11, 99
 BUDGETS = {
     "overview": Budget(120_000, 2 * RECENT + 13),
     "queue": Budget(25_000, RECENT),
-    "jobs": Budget(70_000, ALL + RECENT),
+    # The count of each tab examines up to 12,000 rows.
+    "jobs": Budget(80_000, ALL + RECENT),
+    # No index has only the waiting workflows, so their list is a search.
+    "jobs waiting": Budget(300_000, ALL + RECENT),
     "search": Budget(420_000, 2 * ALL),
     "job": Budget(10_000, ALL + RECENT),
     "errors": Budget(80_000, 2 * ALL),
     "tenants": Budget(120_000, RECENT),
     "names": Budget(110_000),
-    # The percentiles read up to 1,000 finished jobs of the last day or week.
     # Four searches of the job list.
     "tenant": Budget(650_000, 2 * ALL),
     # The newest unfinished jobs, and an index entry per tenant and partition.
     "tenants all": Budget(130_000, ALL),
+    # The percentiles read up to 1,000 finished jobs of the last day or week.
     "name": Budget(112_000, 3),
     "name week": Budget(112_000, 9),
     "workers": Budget(200),
@@ -70,6 +73,8 @@ BUDGETS = {
     "batches": Budget(25_000, RECENT + 3),
     "batch": Budget(5_000, RECENT),
     "confirm": Budget(110_000, ALL),
+    # It also looks for the dependents that would be cancelled.
+    "confirm cancel": Budget(220_000),
     # It also reads the sample jobs' attempts, to find the release in which they died.
     "confirm redrive": Budget(110_000, ALL + RECENT),
     # The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
@@ -79,6 +84,10 @@ BUDGETS = {
     "log": Budget(1_300),
     "list": Budget(500, ALL),
     "form": Budget(500, ALL),
+    # These count the waiting or blocked jobs.
+    "list queues": Budget(65_000),
+    "form limit": Budget(11_000),
+    "form breaker": Budget(25_000, ALL),
 }
 
 
