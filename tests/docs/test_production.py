@@ -72,6 +72,7 @@ class Operator(TutorialReader):
 def test_the_checklist_leads_to_a_site_with_alerts(tmp_path, web):
     operator = Operator(tmp_path)
     operator.environment |= {"ALERT_WEBHOOK_URL": web.url, "ALERT_HEARTBEAT_URL": web.url}
+    operator.environment["ALERT_ADMIN_URL"] = admin = f"http://127.0.0.1:{operator.port}/admin/"
 
     with operator.running:
         operator.make_project()
@@ -84,3 +85,5 @@ def test_the_checklist_leads_to_a_site_with_alerts(tmp_path, web):
     assert findings["timeouts"] == []
     assert "test alert" in "".join(web.texts)
     assert web.pings
+    assert (tmp_path / "staticfiles/pgjobs/operations.css").exists()
+    assert admin in "".join(web.texts)
