@@ -125,6 +125,13 @@ def test_a_tenant_of_the_model_is_found_without_any_jobs(viewer):
     assert viewer.get(url("tenantconfig"), {"q": "tea"}).url == page_of(70)
 
 
+def test_a_search_ignores_accents_and_the_shape_of_quotes(viewer):
+    Group.objects.bulk_create([Group(1, "O'Neil Air"), Group(2, "L\u2019Été"), Group(3, '"Zed"')])
+
+    for text, tenant in (("O\u2019Neil Air", 1), ("l'ete", 2), ("néil", 1), ("„Zed“", 3)):
+        assert viewer.get(url("tenantconfig"), {"q": text}).get("Location") == page_of(tenant)
+
+
 def test_a_search_among_many_tenants_can_be_continued(viewer, settings, monkeypatch):
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
     monkeypatch.setattr(tenant_search, "SEARCHED_AT_MOST", 2)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import unicodedata
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from typing import Any, Final, TypeVar
@@ -23,6 +24,13 @@ SEARCHED_AT_MOST: Final = 10_000
 
 _ID: Final = re.compile(r"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{1,19})", re.IGNORECASE)
 
+#: Straightens apostrophes and quotation marks, and drops combining accents.
+_PLAIN: Final = str.maketrans(
+    dict.fromkeys("\u2018\u2019\u201a\u02bc\u00b4`", "'")
+    | dict.fromkeys("“”„", '"')
+    | dict.fromkeys(map(chr, range(0x300, 0x370)), "")
+)
+
 
 def tenant_in(text: str) -> int | None:
     """Return the id in a text such as ``42``, ``tenant:42`` or ``customer 42``."""
@@ -31,10 +39,14 @@ def tenant_in(text: str) -> int | None:
 
 
 def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
-    """Return the tenants whose names contain every word of ``text``, in any case."""
-    words = text.casefold().split()
-    names = names_of(tenant_ids).items()
-    return sorted(pk for pk, name in names if all(word in name.casefold() for word in words))
+    """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
+    words = _plain(text).split()
+    names = ((pk, _plain(name)) for pk, name in names_of(tenant_ids).items())
+    return sorted(pk for pk, name in names if all(word in name for word in words))
+
+
+def _plain(text: str) -> str:
+    return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN)
 
 
 def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
