@@ -6,9 +6,10 @@ Each section needs the permission of the list that it is taken from.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
@@ -17,7 +18,7 @@ from django.utils.translation import gettext as _
 
 from ..administration.access.tenants import is_own, tenants_of
 from ..conf import get_settings
-from ..models import CronSchedule, Limit, Quota, TenantConfig
+from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
 from ..states import EVENT_JOBS, JobStatus
 from .common.base import LinkedAdmin, may_see_payloads
 from .common.links import admin_url
@@ -25,11 +26,11 @@ from .common.pagers import Pager
 from .common.tenant_names import names_of, tenant_in
 from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
-from .jobs.columns import COLUMNS, Column
+from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column
 from .jobs.facts import read_facts
 from .jobs.filters import JobFilter
 from .jobs.list_page import TITLES, read_page_in_time, rows_of
-from .jobs.lists import BY_STATUS
+from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
 from .jobs.tables import visible_jobs, visible_rows
 from .schedules.list_page import read_schedules
@@ -41,13 +42,17 @@ _SHOWN: Final = 10
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The first jobs of the list at ``url``. ``found`` is None if the query timed out."""
+    """The first jobs of the list at ``url``. ``found`` is None if the query timed out.
+
+    A section that no list matches has no ``url``, and continues at ``next_url``.
+    """
 
     title: str
     url: str
     found: Page | None
     columns: tuple[Column, ...]
     rows: list[Any]
+    next_url: str = ""
 
 
 def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
@@ -78,11 +83,19 @@ def _read_jobs(page: LinkedAdmin, request: HttpRequest, tenant: int) -> Iterator
     shows = may_see_payloads(request)
     url = partial(admin_url, request, next(iter(jobs))._meta.model_name, tenant=tenant)
     own = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
-    for status in (JobStatus.DEAD, JobStatus.FAILED, None):
-        if status is None or BY_STATUS[status].model in jobs:
-            title = TITLES[status] if status else _("Recent jobs")
-            found = read_page_in_time(jobs, status, own, None, _SHOWN)
-            yield _section_of(request, title, url(status=status), found, status)
+    if CompletedJob in jobs:
+        dead = JobStatus.DEAD
+        found = read_page_in_time(jobs, dead, own, None, _SHOWN)
+        yield _section_of(request, TITLES[dead], url(status=dead), found, dead)
+    if ActiveJob in jobs:
+        found = read_page_in_time(jobs, FAILED_BEFORE, own, request.GET.get("after"), _SHOWN)
+        section = _section_of(request, TITLES[JobStatus.FAILED], "", found, JobStatus.FAILED)
+        if found and found.next:
+            query = urlencode(request.GET.dict() | {"after": found.next})
+            section = replace(section, next_url=f"?{query}")
+        yield section
+    found = read_page_in_time(jobs, None, own, None, _SHOWN)
+    yield _section_of(request, _("Recent jobs"), url(), found, None)
     # Most tenants have no events, so a full scan would usually be in vain.
     events = JobFilter(own.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
     found = with_timeout(
@@ -99,9 +112,13 @@ def _section_of(
 ) -> Section:
     jobs = found.jobs if found else []
     shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
-    read = partial(read_facts, jobs, shows_payloads=shows, is_limited=is_limited)
-    rows = rows_of(request, jobs, status, with_timeout(read)) if jobs else []
-    return Section(title, url, found, COLUMNS[status], rows)
+    have_failed = status == JobStatus.FAILED
+    columns = RETRY_COLUMNS if have_failed else COLUMNS[status]
+    read = partial(
+        read_facts, jobs, shows_payloads=shows, is_limited=is_limited, have_failed=have_failed
+    )
+    rows = rows_of(request, jobs, columns, with_timeout(read)) if jobs else []
+    return Section(title, url, found, columns, rows)
 
 
 def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:

@@ -62,7 +62,9 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRow]:
-    return list_tenants(get_connection(), get_settings(), tenants, skipped=pager.skipped)
+    return list_tenants(
+        get_connection(), get_settings(), tenants, skipped=pager.skipped, with_blocked=True
+    )
 
 
 def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:
@@ -78,9 +80,11 @@ def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> Ten
 
 def _reason_of(row: TenantRow) -> str:
     """Return why a tenant's jobs are waiting, if known."""
-    if row.oldest_at is None:
+    if row.waiting_since is None:
         return ""
-    reasons = [_("queue %(queue)s is paused") % {"queue": row.queue_name}] if row.is_paused else []
+    reasons = [] if row.waiting_since == row.oldest_at else [_("blocked")]
+    if row.is_paused:
+        reasons.append(_("queue %(queue)s is paused") % {"queue": row.queue_name})
     if row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
         reasons.append(_("concurrency cap reached"))
     return "; ".join(reasons)

@@ -258,6 +258,12 @@ MUTANTS = {
         "walked=COUNT_AT_MOST",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
+    "failing jobs of other tenants": Mutant(
+        "observability/status/health.py",
+        "read_failures(connection, now, tenants)",
+        "read_failures(connection, now)",
+        "admin/test_tenant_outage.py::test_a_limited_user_sees_only_their_own_failing_jobs",
+    ),
     "dead jobs of other tenants": Mutant(
         "observability/status/health.py",
         "_read_dead_jobs(connection, tenants)",

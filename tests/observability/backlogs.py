@@ -71,6 +71,7 @@ def failing(*, attempts, since=LONG_AGO, fingerprint="f", **fields):
     for claim in range(1, attempts + 1):
         factories.JobAttemptFactory(
             job_id=job.pk,
+            tenant_id=job.tenant_id,
             job_name=job.job_name,
             claim=claim,
             fingerprint=fingerprint,

@@ -247,6 +247,7 @@ def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
     return format_html("{}<small>{}</small>", badge, shorten(_state_detail(job, facts)))
 
 
+_STATE: Final = Column(gettext_lazy("State"), _state)
 _ERROR: Final = Column(gettext_lazy("Error"), _error)
 _ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _RIGHT_2)
 _STARTS_IN: Final = Column(gettext_lazy("Starts in"), _starts_in, _RIGHT)
@@ -255,9 +256,12 @@ _ENQUEUED: Final = Column(
     gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _RIGHT_2
 )
 
+#: The columns of jobs that have failed, and are now in any unfinished state.
+RETRY_COLUMNS: Final = (_ERROR, _ATTEMPTS, _STATE)
+
 #: The columns of each state, in addition to job, tenant and queue. None is the "All" tab.
 COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
-    None: (Column(gettext_lazy("State"), _state), _ENQUEUED),
+    None: (_STATE, _ENQUEUED),
     JobStatus.RUNNING: (
         Column(gettext_lazy("Running for"), _run_time, _RIGHT),
         Column(gettext_lazy("Typical"), _usual, f"{_RIGHT_2} pg-quiet"),

@@ -17,7 +17,7 @@ from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
 from ...models.steps import JobStep
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_waits
-from ...states import JobStatus
+from ...states import FAILURES, JobStatus
 from ...store.monitoring.jobs import UsualTime, list_caps, read_usual_times
 from ..overview.hosts import workers_with_liveness
 
@@ -63,15 +63,24 @@ class Facts:
 
 
 def read_facts(
-    jobs: Sequence[ActiveJob | CompletedJob], *, shows_payloads: bool, is_limited: bool
+    jobs: Sequence[ActiveJob | CompletedJob],
+    *,
+    shows_payloads: bool,
+    is_limited: bool,
+    have_failed: bool = False,
 ) -> Facts:
-    """Read the facts for a page of jobs, in a fixed number of queries."""
-    failed = [job for job in jobs if job.status in _AFTER_FAILURE]
+    """Read the facts for a page of jobs, in a fixed number of queries.
+
+    With ``have_failed``, read each job's last failure, whatever has happened to it since.
+    """
+    failed = [job for job in jobs if have_failed or job.status in _AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     workers = list(workers_with_liveness().only("queues", "is_draining"))
     queues = list(QueueConfig.objects.only("paused"))
     attempts = _last_attempts(failed, shows_payloads=shows_payloads)
+    if have_failed:
+        attempts = attempts.filter(outcome__in=FAILURES)
     return Facts(
         now=timezone.now(),
         shows_payloads=shows_payloads,

@@ -26,7 +26,7 @@ from ..common.links import admin_url
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from .bulk_buttons import bulk_buttons_for
-from .columns import COLUMNS, preview_of
+from .columns import COLUMNS, Column, preview_of
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
@@ -130,7 +130,7 @@ def _is_alone(state: State, counts: dict[str, Count]) -> bool:
 
 def read_page_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: State | None,
+    status: State | JobList | None,
     wanted: JobFilter,
     position: str | None,
     size: int,
@@ -249,7 +249,7 @@ def _title(form: JobFilterForm, status: State | None, found: Page | None) -> str
 
 
 def rows_of(
-    request: HttpRequest, jobs: list[Any], status: State | None, facts: Facts | None
+    request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: Facts | None
 ) -> list[tuple[Any, ...]]:
     """Return each job with its tenant's name, its URL, its arguments and its cells."""
     shows = may_see_payloads(request)
@@ -260,7 +260,7 @@ def rows_of(
             names.get(job.tenant_id, ""),
             admin_url(request, job._meta.model_name, "change", job.pk),
             preview_of(job) if shows else "",
-            [(column.css, column.cell(job, facts)) for column in COLUMNS[status]] if facts else [],
+            [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
         )
         for job in jobs
     ]
@@ -272,7 +272,7 @@ def _context_of(
     """Return the template context for the rows and the pagination links."""
     return {
         "columns": COLUMNS[status],
-        "rows": rows_of(request, found.jobs, status, facts),
+        "rows": rows_of(request, found.jobs, COLUMNS[status], facts),
         "next": _query(request, after=found.next) if found.next else None,
         "is_cut": found.is_cut,
         "first": _query(request) if "after" in request.GET else None,

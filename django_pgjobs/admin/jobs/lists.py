@@ -157,6 +157,15 @@ BY_STATUS: Final[dict[State | None, JobList]] = {one.status: one for one in UNFI
 BY_STATUS[Suspension.WAITING] = replace(BY_STATUS[JobStatus.RETRYABLE], part=is_waiting())
 BY_STATUS.update({one.status: one for one in FINISHED})
 
+#: The unfinished jobs that have failed, in any state. A running attempt is already counted. The
+#: oldest come first, so that a scan finds them ahead of a backlog that has not started.
+FAILED_BEFORE: Final = JobList(
+    ActiveJob,
+    Keyset(("id",)),
+    "",
+    part=models.Q(attempt__gt=1) | (models.Q(attempt=1) & ~models.Q(status=JobStatus.RUNNING)),
+)
+
 #: Both tables, for a search.
 ALL: Final = (
     JobList(ActiveJob, _NEWEST, _("newest first")),

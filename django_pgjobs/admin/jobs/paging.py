@@ -36,7 +36,7 @@ class Page:
 
 def read_page(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: State | None,
+    status: State | JobList | None,
     wanted: JobFilter,
     *,
     position: str | None,
@@ -47,7 +47,7 @@ def read_page(
 
     Args:
         jobs: The jobs that the user may see, by model.
-        status: The state to list, or None for all jobs in both tables.
+        status: A list or its state, or None for all jobs in both tables.
         wanted: The filter.
         position: ``next`` of the previous page, or None for the first page.
         size: Jobs per page.
@@ -61,7 +61,7 @@ def read_page(
         jobs = {
             model: rows.exclude(pk__in=[job.pk for job in named]) for model, rows in jobs.items()
         }
-    lists = {_name(one): one for one in ([BY_STATUS[status]] if status else ALL)}
+    lists = {_name(one): one for one in _lists_of(status)}
     lists = {
         name: one for name, one in lists.items() if one.model in jobs and wanted.allows(one.status)
     }
@@ -83,6 +83,12 @@ def read_page(
     # Unless the scans share a snapshot, a job that finishes between them is found twice.
     unique = list({job.pk: job for job in (shown if starts else named + shown)}.values())
     return Page(unique, write_position(ends), any(one.is_cut for one in results.values()))
+
+
+def _lists_of(status: State | JobList | None) -> tuple[JobList, ...]:
+    if isinstance(status, JobList):
+        return (status,)
+    return (BY_STATUS[status],) if status else ALL
 
 
 def _scan_of(

@@ -60,8 +60,10 @@ from .lateness import (
     declared_name,
     is_dependency,
     is_late,
+    keeps_failing,
     read_backlog,
     read_blocked,
+    read_failures,
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .plain_values import breaker_as_dict, queue_as_dict, schedule_as_dict
@@ -79,7 +81,7 @@ from .site_problems import (
     unsynced_schedules_problem,
 )
 from .stalls import Stalls, read_stalls, with_stalls
-from .stuck_problems import blocked_problem, missing_job_problem
+from .stuck_problems import blocked_problem, failing_problem, missing_job_problem
 
 #: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
 READ_AT_MOST: Final = 1_000
@@ -308,14 +310,16 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
 def read_problems_of_tenants(
     connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
 ) -> list[Problem]:
-    """Return the problems that a user limited to some tenants sees: late and lost jobs."""
+    """Return what a user limited to some tenants sees: their late, failing and lost jobs."""
     with read_only(connection):
         queues = read_queues(connection, limit=1, unresponsive_after=settings.unresponsive_after)
         waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
         blocked = read_blocked(connection, tenants)
         muted = list_muted_errors(connection, release=settings.current_release)
         dead = _unmuted(_read_dead_jobs(connection, tenants), muted)
-        since = read_now(connection) - DEAD_WITHIN
+        now = read_now(connection)
+        failures = read_failures(connection, now, tenants)
+        since = now - DEAD_WITHIN
         expired = list_expired_jobs(connection, since=since, most=COUNT_AT_MOST, tenants=tenants)
     by_queue = {wait.queue_name: wait for wait in waits}
     late = [
@@ -330,7 +334,14 @@ def read_problems_of_tenants(
             late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
     lost = [one for one in expired if one.job_name not in settings.expected_cancellations]
-    return capped([*late, *stuck, *map(dead_jobs_problem, dead), *map(expired_jobs_problem, lost)])
+    failing = [
+        # Releases are hidden from these users.
+        failing_problem(dataclasses.replace(one, release=""))
+        for one in failures
+        if keeps_failing(one) and not is_muted(one.fingerprint, 0, muted)
+    ]
+    errors = fold([*map(dead_jobs_problem, dead), *failing])
+    return capped([*late, *stuck, *errors, *map(expired_jobs_problem, lost)])
 
 
 def read_queue_states(

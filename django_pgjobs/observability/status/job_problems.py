@@ -226,6 +226,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         name=jobs.fingerprint or "",
         is_error=True,
         tenants=jobs.tenants,
+        has_more=jobs.has_more,
         age=jobs.first_age,
         size=jobs.jobs,
         last_age=jobs.last_age,
@@ -307,6 +308,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         name=jobs.job_name,
         is_error=True,
         tenants=jobs.tenants,
+        has_more=jobs.has_more,
         age=jobs.age,
         size=jobs.jobs,
     )

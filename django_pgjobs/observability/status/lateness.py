@@ -80,7 +80,7 @@ def read_backlog(connection: Executor, now: datetime, expected_waits: Collection
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
-    failures = stuck.list_failures(connection, since=since, most=_ATTEMPTS_EACH, limit=GATES_EACH)
+    failures = read_failures(connection, now)
     gates = {
         *(jobs.gate for jobs in blocked if is_late(jobs)),
         *(f"{BATCH}{batch.id}" for batch in batches),
@@ -112,6 +112,20 @@ def read_blocked(
     """Return the blocked jobs that are due, the longest wait first."""
     return stuck.list_blocked_jobs(
         connection, gates_each=GATES_EACH, most=COUNT_AT_MOST, tenants=tenants
+    )
+
+
+def read_failures(
+    connection: Executor, now: datetime, tenants: Collection[int] | None = None
+) -> list[stuck.Failures]:
+    """Return the recent failures by error and job name."""
+    return stuck.list_failures(
+        connection,
+        since=now - RECENT,
+        most=_ATTEMPTS_EACH,
+        examined=COUNT_AT_MOST,
+        limit=GATES_EACH,
+        tenants=tenants,
     )
 
 

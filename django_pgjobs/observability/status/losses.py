@@ -132,6 +132,7 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
         name=jobs.queue_name,
         is_error=True,
         tenants=jobs.tenants,
+        has_more=jobs.has_more,
         age=jobs.first_age,
         size=jobs.jobs,
         last_age=jobs.last_age,

@@ -152,10 +152,15 @@ def key_of(*parts: object) -> str:
     return ":".join(map(str, parts))
 
 
-def describe(text: str, *sentences: str, kind: Kind, **fields: Any) -> Problem:
-    """Return a problem whose detail starts with who is affected and since when."""
+def describe(
+    text: str, *sentences: str, kind: Kind, has_more: bool = False, **fields: Any
+) -> Problem:
+    """Return a problem whose detail starts with who is affected and since when.
+
+    ``has_more`` says that the tenants were counted among only some of the jobs.
+    """
     problem = Problem(text, kind=kind, **fields)
-    extent = _extent(problem.tenants, problem.age)
+    extent = _extent(problem.tenants, problem.age, has_more=has_more)
     return replace(problem, detail=" ".join(filter(None, [extent, *sentences])))
 
 
@@ -184,13 +189,13 @@ def _details_of(problem: Problem) -> dict[str, Any]:
     }
 
 
-def _extent(tenants: int, age: timedelta | None) -> str:
+def _extent(tenants: int, age: timedelta | None, *, has_more: bool) -> str:
     """Return a sentence about how many tenants a problem affects, and since when."""
     if age is None:
         return ""
     since = local_time(timezone.now() - age)
     values = {
-        "tenants": grouped(tenants),
+        "tenants": counted(tenants, has_more=has_more),
         "time": date_format(since, "H:i" if age < _TODAY else "j M H:i"),
         "age": duration(age),
     }

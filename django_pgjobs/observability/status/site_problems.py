@@ -30,7 +30,7 @@ from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import reason_of
 from .job_problems import error_name, in_release
-from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
 
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
 _NAMED: Final = 3
@@ -225,6 +225,7 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,
+        has_more=held.jobs >= COUNT_AT_MOST,
         age=breaker.changed_for,
         size=max(held.jobs, 1),
     )

@@ -54,6 +54,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         job_id=first.id,
         is_error=usual is not None,
         tenants=len({run.tenant_id for run in runs} - {0}),
+        has_more=first.has_more,
         size=len(runs),
         age=first.age,
     )
@@ -82,6 +83,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         name=name,
         is_error=True,
         tenants=failures.tenants,
+        has_more=failures.has_more,
         age=failures.age,
         size=failures.jobs,
         message=failures.message,
@@ -101,6 +103,7 @@ def _blocked(blocked: Blocked, text: str, *sentences: str, **fields: Any) -> Pro
         **fields,
         is_error=True,
         tenants=len({tenant for jobs in blocked for tenant in jobs.tenant_ids} - {0}),
+        has_more=any(jobs.has_more for jobs in blocked),
         size=sum(jobs.jobs for jobs in blocked),
         age=first.age,
     )

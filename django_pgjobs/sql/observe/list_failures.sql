@@ -1,9 +1,11 @@
 -- list_failures: group recent failed attempts by error and job name, with the jobs that are still being retried.
 --
--- since   timestamptz  only attempts that finished after this time
--- most    int          read only this many of each error's latest attempts
--- limit   int          maximum number of errors
--- target  interval     the target of a queue that sets none
+-- since     timestamptz  only attempts that finished after this time
+-- most      int          read only this many of each error's latest attempts
+-- limit     int          maximum number of errors
+-- target    interval     the target of a queue that sets none
+-- tenants   bigint[]     only these tenants' attempts; null for all
+-- examined  int          look for those among this many of each error's latest attempts
 --
 -- Returns one row per error and job name; see Failures for the columns.
 -- Index   job_attempts_fingerprint, jobs_completed_job, in every partition, jobs_active_pkey and pgjobs_steps_pkey
@@ -30,17 +32,24 @@ grouped AS MATERIALIZED (
         min(job.queue_name) AS queue_name
     FROM kinds
     CROSS JOIN LATERAL (
-        SELECT job_attempts.job_id,
-            job_attempts.job_name,
-            job_attempts.generation,
-            job_attempts.attempt,
-            job_attempts.outcome,
-            job_attempts.finished_at
-        FROM job_attempts
-        WHERE job_attempts.fingerprint = kinds.fingerprint
-            AND job_attempts.finished_at > %(since)s::timestamptz
-        ORDER BY job_attempts.finished_at DESC
-        -- The subquery hides the value from the planner, which would sort a whole day's attempts per group.
+        SELECT latest.job_id, latest.job_name, latest.generation, latest.attempt, latest.outcome, latest.finished_at
+        FROM (
+            SELECT job_attempts.job_id,
+                job_attempts.tenant_id,
+                job_attempts.job_name,
+                job_attempts.generation,
+                job_attempts.attempt,
+                job_attempts.outcome,
+                job_attempts.finished_at
+            FROM job_attempts
+            WHERE job_attempts.fingerprint = kinds.fingerprint
+                AND job_attempts.finished_at > %(since)s::timestamptz
+            ORDER BY job_attempts.finished_at DESC
+            -- The subquery hides the value from the planner, which would sort a whole day's attempts per group.
+            LIMIT (SELECT %(examined)s::integer)
+        ) AS latest
+        WHERE @is_of_tenants(latest)
+        ORDER BY latest.finished_at DESC
         LIMIT (SELECT %(most)s::integer)
     ) AS attempt
     -- A job counts for the error of its latest failure only.
@@ -70,7 +79,14 @@ SELECT grouped.fingerprint,
     coalesce(substr(newest.error_message, 1, 300), '') AS message,
     newest.release,
     grouped.jobs,
-    grouped.has_more,
+    grouped.has_more OR (%(tenants)s::bigint[] IS NOT NULL AND grouped.jobs > 0 AND EXISTS (
+        SELECT
+        FROM job_attempts
+        WHERE job_attempts.fingerprint = grouped.fingerprint
+            AND job_attempts.finished_at > %(since)s::timestamptz
+        ORDER BY job_attempts.finished_at DESC
+        OFFSET (SELECT %(examined)s::integer)
+    )) AS has_more,
     grouped.tenants,
     grouped.attempts,
     (SELECT count(*) FROM unnest(grouped.times) AS failed (at) WHERE failed.at > coalesce(success.at, '-infinity'))::integer AS streak,
@@ -86,6 +102,7 @@ CROSS JOIN LATERAL (
         AND job_attempts.finished_at > %(since)s::timestamptz
         AND job_attempts.finished_at = grouped.last_at
         AND job_attempts.job_name = grouped.job_name
+        AND @is_of_tenants(job_attempts)
     LIMIT 1
 ) AS newest
 CROSS JOIN LATERAL (

@@ -11,6 +11,7 @@
 -- limit           int          at least 1
 -- skipped         int          the number of tenants on earlier pages
 -- tenants         bigint[]     only these tenants; null for all
+-- with_blocked    boolean      whether blocked jobs count as waiting, if they are due and depend on no other job
 --
 -- Returns one row per tenant; see TenantRow for the columns. `per_minute`, `usual_wait` and `usual_run` are null
 -- for tenant 0, which is not in the index.
@@ -100,9 +101,14 @@ owned AS (
 ),
 lined AS (
     SELECT first.tenant_id,
-        count(*)::integer AS blocked
+        count(*)::integer AS blocked,
+        min(first.scheduled_at) FILTER (
+            WHERE %(with_blocked)s::boolean
+                AND first.scheduled_at <= statement_timestamp()
+                AND @gate_prefix(first.held_by) NOT IN (@JOB_GATE, @BATCH_GATE)
+        ) AS blocked_at
     FROM (
-        SELECT jobs_active.tenant_id
+        SELECT jobs_active.tenant_id, jobs_active.held_by, jobs_active.scheduled_at
         FROM jobs_active
         WHERE jobs_active.held_by IS NOT NULL
         ORDER BY jobs_active.held_by, jobs_active.tenant_id
@@ -126,20 +132,22 @@ deaths AS (
 tenant AS (
     SELECT known.tenant_id,
         min(known.scheduled_at) AS first_at,
+        min(known.blocked_at) AS blocked_at,
         sum(known.running)::integer AS running,
         sum(known.blocked)::integer AS blocked,
         sum(known.dead)::integer AS dead
     FROM (
-        SELECT placed.tenant_id, placed.first_at AS scheduled_at, 0 AS running, 0 AS blocked, 0 AS dead
+        SELECT placed.tenant_id, placed.first_at AS scheduled_at, 0 AS running, 0 AS blocked, 0 AS dead,
+            NULL::timestamptz AS blocked_at
         FROM placed
         UNION ALL
-        SELECT owned.tenant_id, NULL, owned.running, 0, 0
+        SELECT owned.tenant_id, NULL, owned.running, 0, 0, NULL
         FROM owned
         UNION ALL
-        SELECT lined.tenant_id, NULL, 0, lined.blocked, 0
+        SELECT lined.tenant_id, NULL, 0, lined.blocked, 0, lined.blocked_at
         FROM lined
         UNION ALL
-        SELECT deaths.tenant_id, NULL, 0, 0, deaths.dead
+        SELECT deaths.tenant_id, NULL, 0, 0, deaths.dead, NULL
         FROM deaths
     ) AS known
     WHERE @is_of_tenants(known)
@@ -149,6 +157,7 @@ chosen AS (
     SELECT tenant.tenant_id,
         tenant.running,
         tenant.blocked,
+        tenant.blocked_at,
         tenant.dead,
         tenant_config.max_concurrent_jobs,
         coalesce(tenant_config.quota_weight, %(default_weight)s::integer) AS quota_weight,
@@ -163,12 +172,13 @@ chosen AS (
             * power(2.0::float8, coalesce(tenant_config.priority_boost, 0))
             * (tenant.first_at IS NOT NULL OR tenant.running > 0)::integer AS boosted
     ) AS weight
-    ORDER BY tenant.first_at,
+    ORDER BY least(tenant.first_at, tenant.blocked_at),
         tenant.tenant_id
     LIMIT %(limit)s::integer
     OFFSET %(skipped)s::integer
 )
 SELECT chosen.tenant_id,
+    least(waiting.oldest_at, chosen.blocked_at) AS waiting_since,
     waiting.oldest_at,
     waiting.queue_name,
     coalesce(queue_config.paused, false) AS is_paused,
@@ -253,5 +263,5 @@ CROSS JOIN LATERAL (
     ) AS first
 ) AS bounded
 LEFT JOIN queue_config ON queue_config.queue_name = waiting.queue_name
-ORDER BY waiting.oldest_at,
+ORDER BY waiting_since,
     chosen.tenant_id

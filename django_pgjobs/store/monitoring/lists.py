@@ -81,6 +81,7 @@ class TenantRow:
     """A tenant that has jobs. ``pending`` and ``blocked`` are counted up to a bound.
 
     Attributes:
+        waiting_since: when its longest wait began, which may be that of a blocked job.
         oldest_at: when its oldest pending job became due; None if it has no pending jobs.
         queue_name: that job's queue, which ``is_paused`` and ``target`` also describe.
         has_more_blocked: not all blocked jobs were counted.
@@ -96,6 +97,7 @@ class TenantRow:
     """
 
     tenant_id: int
+    waiting_since: datetime | None
     oldest_at: datetime | None
     queue_name: str | None
     is_paused: bool
@@ -234,6 +236,7 @@ def list_tenants(
     tenants: Collection[int] | None = None,
     *,
     skipped: int = 0,
+    with_blocked: bool = False,
 ) -> list[TenantRow]:
     """Return the tenants with jobs, longest waiting first. See sql/observe/list_tenants.sql.
 
@@ -250,6 +253,7 @@ def list_tenants(
         "most": _DEAD_AT_MOST,
         "sampled": _SAMPLED,
         "default_weight": settings.default_quota_weight,
+        "with_blocked": with_blocked,
         "limit": TENANTS_AT_MOST,
         "skipped": skipped,
     }

@@ -174,10 +174,23 @@ def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
 
 
 def list_failures(
-    connection: Executor, *, since: datetime, most: int, limit: int
+    connection: Executor,
+    *,
+    since: datetime,
+    most: int,
+    examined: int,
+    limit: int,
+    tenants: Collection[int] | None,
 ) -> list[Failures]:
     """Return the recent failures by error and job name. See sql/observe/list_failures.sql."""
-    params = {"since": since, "most": most, "limit": limit, "target": TARGET}
+    params = {
+        "since": since,
+        "most": most,
+        "examined": examined,
+        "limit": limit,
+        "target": TARGET,
+        "tenants": None if tenants is None else list(tenants),
+    }
     return fetch_rows(connection, "observe/list_failures", params, Failures)
 
 
