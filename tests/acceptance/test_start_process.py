@@ -98,8 +98,8 @@ def test_an_outage_costs_little_and_ends_without_a_restart(server, worker):
     used = seconds_of_cpu(process.pid) - cpu
     server.start()
 
-    wait_until(lambda: log.read_text().count("it works again") >= 3, "the loops work again")
-    # Claim, heartbeat and listen, once and again every ten seconds.
+    wait_until(lambda: log.read_text().count("it works again") >= 2, "the loops work again")
+    # The claimer and the heartbeat, once and again every ten seconds.
     assert lines <= 6
     assert used < 0.1 * OUTAGE
     process.send_signal(signal.SIGTERM)
