@@ -7,7 +7,10 @@
 -- Index   jobs_active_claim, the primary key
 SELECT asked.queue_name, max(job.priority) AS priority
 FROM unnest(%(queues)s::text[]) AS asked (queue_name)
-CROSS JOIN LATERAL tenants_with_jobs(asked.queue_name, -1, %(walked)s::integer) AS front
+-- The array keeps the estimated cost low enough that the plan isn't compiled.
+CROSS JOIN LATERAL unnest(ARRAY(
+    SELECT job_id FROM tenants_with_jobs(asked.queue_name, -1, %(walked)s::integer)
+)) AS front (job_id)
 -- The limit keeps the planner from choosing a join that scans the table.
 CROSS JOIN LATERAL (
     SELECT priority
