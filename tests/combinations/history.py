@@ -144,6 +144,14 @@ class Life:
         return self.runs[0].started if self.runs else inf
 
     @property
+    def holds_key_until(self):
+        """Before it ended or expired. Maintenance cancels an expired job only later."""
+        creator = self.creator
+        if self.runs or not creator.expires:
+            return self.ended
+        return min(self.ended, creator.began + (creator.delay or 0) + creator.expires)
+
+    @property
     def has_failed(self):
         return self.status in {"dead", "cancelled"}
 

@@ -196,7 +196,7 @@ def _holders(history, enqueue):
             for one in history.enqueues_with_key(enqueue)
             if one.began < enqueue.returned and one.returned > max(life.waiting_until, life.began)
         )
-        is_unfinished = is_earlier and life.ended > enqueue.returned
+        is_unfinished = is_earlier and life.holds_key_until > enqueue.returned
         if life.creator.takes_key and is_unfinished and not may_be_taken_over:
             yield life
 
