@@ -93,12 +93,17 @@ def dependent_job_finds_only_one_with_its_parents(history):
 
 
 def superseded_job_never_starts_again(history):
-    """Once a job that replace has written is committed, no earlier job starts another attempt."""
+    """Once a job that replace has written is committed, no earlier job starts another attempt.
+    One that waits for the superseded job gets the new arguments instead."""
     for enqueue in history.enqueues:
         if enqueue.call_replaces and enqueue.created and not enqueue.debounces:
             for life in history.lives_with_key(enqueue):
                 is_earlier = history.jobs[life.job][0].precedes(enqueue)
-                if is_earlier and any(run.claimed > enqueue.closed for run in life.runs):
+                later = [run for run in life.runs if run.claimed > enqueue.closed]
+                is_updated = life.creator.wants and all(
+                    history.by_label[run.label].returned >= enqueue.began for run in later
+                )
+                if is_earlier and later and not is_updated:
                     yield life, enqueue
 
 
@@ -106,7 +111,9 @@ def replace_adds_no_job_beside_a_waiting_one(history):
     """replace=True changes the job that has not started, which keeps its time and dependencies."""
     for enqueue, life in _replaced(history):
         is_skipped = enqueue.outcome == "found" and not _has_equal_in_call(history, enqueue)
-        if enqueue.created or is_skipped:
+        # A job can't supersede one that it waits for, so another is added.
+        follows = any(one.job in life.creator.parents for one in history.lives_with_key(enqueue))
+        if (enqueue.created and not follows) or is_skipped:
             yield life, enqueue
 
 
