@@ -63,6 +63,7 @@ def explain_claim_and_completion(
         "ids": [job.id for job in jobs],
         "fence_tokens": [job.fence_token for job in jobs],
         "results": [None] * len(jobs),
+        "logs": [None] * len(jobs),
         "worker_id": "explain",
         "now": None,
     }
