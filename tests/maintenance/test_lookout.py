@@ -110,7 +110,7 @@ def test_every_frequent_service_sleeps_and_has_a_case(ticks):
     services = ticks.maintainer._services
     frequent = {one.name for one in services if one.interval < timedelta(seconds=10)}
 
-    assert frequent | {"waits"} == ticks.sleepers() == {service for service, _ in WORK}
+    assert frequent | {"waits", "children"} == ticks.sleepers() == {service for service, _ in WORK}
 
 
 @each_case
