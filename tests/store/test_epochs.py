@@ -55,6 +55,8 @@ class TestReadEpochs:
     """The values that decide whether to start a new epoch."""
 
     def test_claims_grow_by_one_with_each_claim(self):
+        # The last value of a sequence that was never used is already 1.
+        factories.next_token()
         factories.pending_jobs(3)
         before = read_epochs(connection).claims
 
