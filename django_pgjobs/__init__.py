@@ -62,4 +62,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
