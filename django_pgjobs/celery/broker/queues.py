@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import cached_property
 from typing import Any
 
+from amqp.protocol import queue_declare_ok_t
 from django.db.models.functions import Now
+from django.utils.functional import SimpleLazyObject
 
 from ...conf import get_settings
 from ...models import JobWorker
 from ...shards import ask_each
 
 
-class Declaration(Sequence[Any]):
-    """Like kombu's ``queue_declare_ok_t``, but the messages are counted on first use.
+class Declaration(SimpleLazyObject, Sequence[Any]):  # type: ignore[type-arg]
+    """A proxy for kombu's ``queue_declare_ok_t`` tuple, which counts the messages on first use.
 
     Every sender declares its queues and ignores the answer. It must not have to count a backlog.
     """
@@ -22,29 +23,17 @@ class Declaration(Sequence[Any]):
     #: As with Redis. A sender's database role can't see which queues a worker serves.
     consumer_count = 0
 
-    _fields = ("queue", "message_count", "consumer_count")
-
     def __init__(self, queue: str, count: Callable[[str], int]) -> None:
-        self.queue, self._count = queue, count
+        super().__init__(lambda: queue_declare_ok_t(queue, count(queue), self.consumer_count))
+        # An assignment would be passed on to the tuple.
+        vars(self)["queue"] = queue
 
-    @cached_property
-    def message_count(self) -> int:
-        """The number of messages that are ready."""
-        return self._count(self.queue)
-
-    def __len__(self) -> int:
-        return len(self._fields)
-
-    def __getitem__(self, index: int | slice) -> Any:
-        if isinstance(index, slice):
-            return tuple(self)[index]
-        return getattr(self, self._fields[index])
+    def __getitem__(self, index: Any) -> Any:
+        # kombu reads the name of an anonymous queue this way.
+        return self.queue if index == 0 else tuple(self)[index]
 
     def __repr__(self) -> str:
-        return repr(tuple(self))
-
-    def _asdict(self) -> dict[str, Any]:
-        return dict(zip(self._fields, self, strict=True))
+        return str(self)
 
 
 def is_served(queue: str) -> bool:

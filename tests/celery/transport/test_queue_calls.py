@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 from datetime import timedelta
 
 import pytest
@@ -34,9 +35,22 @@ def test_every_way_to_ask_gives_the_length(channel):
     assert Queue("mail")(channel).queue_declare().message_count == channel._size("mail") == 1
 
 
+def test_a_declaration_behaves_like_a_named_tuple(channel):
+    declared, expected = channel.queue_declare("mail"), channel.queue_declare("mail", passive=True)
+
+    assert declared == expected == declared == channel.queue_declare("mail") == ("mail", 1, 0)
+    assert isinstance(declared, type(expected))
+    assert declared._replace(message_count=2) > declared
+    assert (declared[1:], declared._asdict()) == ((1, 0), expected._asdict())
+    for function in (hash, repr, len):
+        assert function(declared) == function(expected)
+    assert pickle.loads(pickle.dumps(declared)) == expected  # noqa: S301
+
+
 def test_a_sender_declares_without_counting(channel, django_assert_num_queries):
     with django_assert_num_queries(0):
         Queue("mail")(channel).declare()
+        assert Queue()(channel).declare()
 
 
 def test_a_waiting_task_cannot_be_taken(channel):
