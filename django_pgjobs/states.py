@@ -56,6 +56,9 @@ EXPIRED = "expired"
 #: The fingerprint of a dead job that is no incident: its error is in a Celery task's ``throws``.
 EXPECTED = "expected"
 
+#: How the reason of a superseded job starts. read_awaited.sql finds the successor's id after it.
+SUPERSEDED_BY = "Superseded by "
+
 #: The name of the hook that tells Celery of a task's end.
 SETTLE = "django_pgjobs.celery.settle"
 

@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
+from ..observability.errors import escalation_threshold
 from ..observability.status.problems import Kind, Problem
-
-_TENFOLD: Final = 10
 
 #: These count the jobs that were lost in the last day, so they stay open while nothing happens.
 _LOSSES: Final = frozenset({Kind.DEAD_JOBS, Kind.EXPIRED_JOBS, Kind.CANCELLED_DEPENDENTS})
@@ -54,7 +53,7 @@ class Growth:
         self.total_lost += max(lost - self.lost, int(has_returned and size <= self.size))
         # Follow a shrinking problem down, but not at once for a backlog, which may rise and fall.
         if self.lost or now - self.alerted_at >= quiet:
-            self.threshold = min(self.threshold, _TENFOLD * max(size, 1))
+            self.threshold = min(self.threshold, escalation_threshold(size))
         is_worse = size >= self.threshold or self.earlier is not None
         self.worse_at = (self.worse_at or now) if is_worse else None
         self.size, self.lost, self.active_at = size, lost, active_at
@@ -63,7 +62,7 @@ class Growth:
         """Record that the current size has been reported."""
         # The jobs of this morning's outage must not raise the threshold for this evening's.
         earlier = self.earlier or 0
-        self.threshold = earlier + _TENFOLD * max(self.size - earlier, 1)
+        self.threshold = earlier + escalation_threshold(self.size - earlier)
         self.alerted_at, self.worse_at, self.earlier = now, None, None
 
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from django.db import models
+from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
+from ..conf import get_settings
 from ..fields import TextListField
 from .manager import AliasManager
 
@@ -48,6 +50,11 @@ class JobWorker(models.Model):
         """Return how many more jobs from a queue could start, as of the last heartbeat."""
         in_all_pools = max(0, self.concurrency - self.running)
         return int(self.slots.get(queue, {}).get("free", in_all_pools))
+
+
+def is_unresponsive() -> models.Q:
+    """Return the condition that a worker has stopped sending heartbeats, by the server's clock."""
+    return models.Q(heartbeat_at__lt=Now() - get_settings().unresponsive_after)
 
 
 class DatabaseState(models.Model):

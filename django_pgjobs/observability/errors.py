@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from datetime import timedelta
-from typing import Final
 
 from ..conf import get_connection
 from ..definitions.attempts.errors import families_of
 from ..store.execute import Executor
 from ..store.monitoring.errors import BARS, ErrorGroup, count_failed_jobs, read_error_groups
-
-_TIMES_AS_MANY: Final = 10
 
 
 def error_groups(
@@ -64,4 +61,9 @@ def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bo
     that was muted in this release to its count at that time.
     """
     before = next((muted[one] for one in families_of(fingerprint or "") if one in muted), None)
-    return before is not None and dead < _TIMES_AS_MANY * max(before, 1)
+    return before is not None and dead < escalation_threshold(before)
+
+
+def escalation_threshold(size: int) -> int:
+    """Return the size at which a problem that was muted or alerted at ``size`` is news again."""
+    return 10 * max(size, 1)

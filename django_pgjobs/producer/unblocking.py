@@ -13,7 +13,7 @@ from typing import Final
 
 from .. import signals
 from ..gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
-from ..states import JobStatus
+from ..states import SUPERSEDED_BY, JobStatus
 from ..store.administer import CancelledJob, cancel_jobs
 from ..store.children import check_children
 from ..store.execute import Executor, JobId, open_transaction
@@ -60,8 +60,7 @@ def cancel_superseded(
     jobs = hand_over_dependents(connection, among)
     ids = [job.id for job in jobs]
     names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
-    # read_awaited.sql finds the successor in this text.
-    reasons = [f"Superseded by {name}." for name in names]
+    reasons = [f"{SUPERSEDED_BY}{name}." for name in names]
     cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids) if ids else []
     return cancelled, [gate for job in jobs for gate in job.gates]
 

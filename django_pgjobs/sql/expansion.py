@@ -19,7 +19,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
-from ..states import SETTLE, SUSPECT_AFTER
+from ..states import SETTLE, SUPERSEDED_BY, SUSPECT_AFTER
 
 FOLDER: Final = "fragments"
 
@@ -29,6 +29,7 @@ _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
 _CONSTANTS: Final = {
     "SETTLE": f"'{SETTLE}'",
+    "SUPERSEDED_BY": f"'{SUPERSEDED_BY}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
 }

@@ -8,11 +8,10 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
-from django.db.models import Q, QuerySet
-from django.db.models.functions import Now
+from django.db.models import QuerySet
 
-from ...conf import get_settings
 from ...models import JobWorker
+from ...models.workers import is_unresponsive
 
 _WORKERS_AT_MOST: Final = 1_000
 
@@ -65,8 +64,7 @@ class Slots:
 
 def workers_with_liveness() -> QuerySet[Any]:
     """Return workers, with ``is_unresponsive`` true if unresponsive by the database's clock."""
-    since = Now() - get_settings().unresponsive_after
-    workers: QuerySet[Any] = JobWorker.objects.annotate(is_unresponsive=Q(heartbeat_at__lt=since))
+    workers: QuerySet[Any] = JobWorker.objects.annotate(is_unresponsive=is_unresponsive())
     return workers
 
 

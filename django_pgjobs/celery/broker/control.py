@@ -8,16 +8,16 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from django.db.models import Q, QuerySet
+from django.db.models import QuerySet
 from django.db.models.functions import Now
 from kombu.matcher import match
 from kombu.utils.functional import maybe_list
 
-from ...conf import get_settings
 from ...definitions.arguments.encryption import stored_arguments
 from ...exceptions import OperationError, PgJobsError
 from ...models import ActiveJob, JobWorker
 from ...models.celery import CeleryRevocation
+from ...models.workers import is_unresponsive
 from ...producer.options import aware
 from ...shards import ask_each
 from ...states import JobStatus
@@ -107,8 +107,7 @@ def _on_all_shards(read: Callable[[], Iterable[Any]]) -> list[Any]:
 
 
 def _read_workers() -> QuerySet[JobWorker]:
-    since = Now() - get_settings().unresponsive_after
-    workers: QuerySet[JobWorker] = JobWorker.objects.annotate(is_alive=Q(heartbeat_at__gte=since))
+    workers: QuerySet[JobWorker] = JobWorker.objects.annotate(is_alive=~is_unresponsive())
     return workers
 
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from amqp.protocol import queue_declare_ok_t
-from django.db.models.functions import Now
+from amqp.protocol import queue_declare_ok_t  # type: ignore[import-untyped]
 from django.utils.functional import SimpleLazyObject
 
-from ...conf import get_settings
 from ...models import JobWorker
+from ...models.workers import is_unresponsive
 from ...shards import ask_each
 
 
@@ -40,8 +39,7 @@ def is_served(queue: str) -> bool:
     """Return whether a responsive worker serves a queue."""
 
     def ask() -> bool:
-        since = Now() - get_settings().unresponsive_after
-        workers = JobWorker.objects.filter(heartbeat_at__gte=since)
+        workers = JobWorker.objects.exclude(is_unresponsive())
         return any(queue in queues for queues in workers.values_list("queues", flat=True))
 
     return any(ask_each(ask).values())

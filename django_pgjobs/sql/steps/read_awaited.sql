@@ -20,7 +20,7 @@ finished AS MATERIALIZED (
 superseded AS MATERIALIZED (
     SELECT substring(job.error_message, '[0-9]{1,19}')::bigint AS successor_id
     FROM finished AS job
-    WHERE %(kind)s::text = 'job' AND @is_unneeded(job) AND starts_with(job.error_message, 'Superseded by ')
+    WHERE %(kind)s::text = 'job' AND @is_unneeded(job) AND starts_with(job.error_message, @SUPERSEDED_BY)
 ),
 found AS MATERIALIZED (
     SELECT @reported_columns(job), %(kind)s::text = 'job' OR NOT @is_unneeded(job) AS is_reported
