@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from psycopg import errors
 
 from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.sql import statement
 from django_pgjobs.sql.plans import PLANNED, function_name, parameter_types
 from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.connections import stateless
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from tests import factories
 from tests.store.calls import claim_jobs, complete
@@ -17,6 +19,7 @@ from tools.plans import define_function
 
 @pytest.fixture
 def pooled(pooled_alias):
+    stateless._warn_once.cache_clear()
     with connect(pooled_alias, "pgjobs test", SessionOptions(keeps_state=False)) as pooled:
         yield pooled
 
@@ -59,7 +62,7 @@ def test_a_statement_is_not_planned_each_time(pooled, connection, name):
     ]
 
 
-def test_a_job_completes_while_a_function_is_missing(pooled, connection):
+def test_a_job_completes_while_a_function_is_missing(pooled, connection, caplog):
     job = factories.pending_job()
     function = function_name("finish/complete_jobs")
     connection.execute(f"ALTER FUNCTION {function} RENAME TO out_of_the_way")
@@ -69,17 +72,32 @@ def test_a_job_completes_while_a_function_is_missing(pooled, connection):
         connection.execute(f"ALTER FUNCTION out_of_the_way RENAME TO {function}")
 
     assert CompletedJob.objects.get().pk == job.id
+    assert "migrate" in caplog.text
 
 
-def test_a_role_needs_no_grant_for_a_function(pooled, connection):
+def test_a_role_needs_no_grant_for_a_function(pooled, connection, caplog):
     function, role = function_name("claim/stage_jobs"), f"{connection.info.dbname}_plans"
     connection.execute(f"CREATE ROLE {role} IN ROLE pg_read_all_data, pg_write_all_data")
     connection.execute(f"REVOKE EXECUTE ON FUNCTION {function} FROM PUBLIC")
     pooled.settings["role"] = role
     try:
-        assert stage_jobs(pooled, limit=1).staged == 0
+        for _ in range(2):
+            # As on a new connection.
+            pooled.calls_functions = True
+            assert stage_jobs(pooled, limit=1).staged == 0
     finally:
         connection.execute(f"GRANT EXECUTE ON FUNCTION {function} TO PUBLIC")
         connection.execute(f"DROP ROLE {role}")
 
     assert not pooled.calls_functions
+    assert caplog.text.count("EXECUTE") == 1
+
+
+def test_a_missing_grant_on_a_table_leaves_the_plans_on(pooled, caplog):
+    pooled.settings["role"] = "pg_read_all_data"
+
+    with pytest.raises(errors.InsufficientPrivilege):
+        stage_jobs(pooled, limit=1)
+
+    assert pooled.calls_functions
+    assert "EXECUTE" not in caplog.text

@@ -17,18 +17,22 @@ holds it until its next statement, because a Flush has no response that would re
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import cache
 from typing import Any, Final, Self, cast
 
 import psycopg
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 
-from ...sql.plans import function_calls
+from ...sql.plans import PREFIX, function_calls
 from .bounded import BoundedConnection
 from .hidden_values import HideErrorDetails, details_hidden
 from .pipelines import Statement, can_pipeline, execute_pipelined
+
+logger = logging.getLogger("django_pgjobs")
 
 Params = Mapping[str, Any] | Sequence[Any] | None
 
@@ -54,13 +58,19 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
         """Execute statements in one transaction; the result of the first is number 2."""
         connection = cast("StatelessConnection", self.connection)
         calls = [(_call_for(query), params) for query, params in statements]
-        if connection.calls_functions and calls != list(statements):
-            try:
-                return self._send(connection, calls)
-            except (errors.UndefinedFunction, errors.InsufficientPrivilege):
-                # Nothing was committed. The statements work without that migration or grant.
-                connection.calls_functions = False
-        return self._send(connection, statements)
+        if not connection.calls_functions or calls == list(statements):
+            return self._send(connection, statements)
+        try:
+            return self._send(connection, calls)
+        except errors.UndefinedFunction:
+            remedy = "Run manage.py migrate"
+        except errors.InsufficientPrivilege:
+            remedy = f"Grant EXECUTE on the functions {PREFIX}* to this process's database role"
+        # Nothing was committed. If the statements fail too, the functions were not the cause.
+        self._send(connection, statements)
+        connection.calls_functions = False
+        _warn_once(connection.info.dbname, remedy)
+        return self
 
     def _send(
         self, connection: StatelessConnection, statements: Sequence[tuple[Any, Params]]
@@ -134,6 +144,16 @@ def execute_together(
     # If the client freezes in between, idle_in_transaction_session_timeout releases its locks.
     with details_hidden(), connection.transaction():
         return _execute_each(connection, statements)
+
+
+@cache
+def _warn_once(database: str, remedy: str) -> None:
+    logger.warning(
+        "Cached plans are unavailable in database %r, so claims use more of the server's CPU. "
+        "%s, then restart the process.",
+        database,
+        remedy,
+    )
 
 
 def _call_for(query: Any) -> Any:
