@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
+from html import unescape
+from urllib.parse import urljoin
 
 import pytest
 
@@ -55,6 +58,21 @@ def test_the_page_has_every_unfinished_job_that_has_failed(operator, viewer):
     assert all("CRM is down" in cells for cells in retrying(first).values())
     assert list(retrying(operator.get(next_of(first)))) == [jobs[10].pk]
     assert "CRM is down" not in viewer.get(f"{page_of(7)}&after=nonsense").text
+
+
+def test_the_list_of_retries_and_retry_now_lead_to_blocked_retries(operator):
+    query = {"status": "failed", "job": "crm.sync"}
+    blocked("limit crm", job_name="other")
+    assert "Blocked jobs" not in operator.get(url("activejob"), query).text
+    job = blocked("limit crm", job_name="crm.sync", attempt=2, claims=2, max_attempts=7)
+
+    for page in (url("activejob"), url("activejob", "reschedule")):
+        (link,) = re.findall(r'href="([^"]+)">Blocked jobs', operator.get(page, query).text)
+        listed = operator.get(urljoin(page, unescape(link)))
+
+        assert [row[0].pk for row in listed.context["rows"]] == [job.pk]
+        assert "2 / 7" in listed.text
+        assert "Blocked jobs" not in operator.get(page, {"status": "pending"}).text
 
 
 def test_tenants_that_are_counted_in_a_sample_have_a_plus(connection, monkeypatch):

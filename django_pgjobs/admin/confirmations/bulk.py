@@ -39,6 +39,7 @@ from ...models import AuditEntry
 from ...observability.database.findings import grouped
 from ...observability.durations import local_time
 from ...shards import ask_each, on_shard
+from ...states import JobStatus
 from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.shards import ask_available_shards, shard_down_message, with_shard
@@ -160,6 +161,7 @@ class BulkConfirmation(Confirmation[Selection]):
             "button": button,
             "back": admin_url(request, page.opts.model_name, status=query.get("status")),
             "address": f"{request.path}?{selection.query.urlencode()}",
+            "blocked_url": _blocked_url(request, selection.wanted),
             "seen": seen,
             "explanation": self.explain(seen),
             "warning": self.warn(samples) if self.warn else None,
@@ -235,6 +237,14 @@ def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> Job
             _("This filter could match jobs that are hidden from you. Select jobs instead.")
         )
     return wanted
+
+
+def _blocked_url(request: HttpRequest, wanted: JobFilter) -> str | None:
+    """Return the URL of the blocked jobs, whose retries a filter for retrying jobs leaves out."""
+    if not isinstance(wanted, UnfinishedFilter) or wanted.status != JobStatus.FAILED:
+        return None
+    query: dict[str, Any] = {name: request.GET.get(name) for name in ("job", "queue", "tenant")}
+    return admin_url(request, "activejob", status=JobStatus.BLOCKED.value, **query)
 
 
 def _report_shards(request: HttpRequest, counts: dict[str, int], unreachable: list[str]) -> None:

@@ -287,6 +287,7 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     ),
     JobStatus.BLOCKED: (
         Column(gettext_lazy("Blocked by"), lambda job, facts: job.held_by),
+        _ATTEMPTS,
         _ENQUEUED,
     ),
     JobStatus.COMPLETED: (

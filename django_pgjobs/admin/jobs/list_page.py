@@ -109,6 +109,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         problem=problem,
         notes=notes,
         tabs=tabs,
+        blocked_url=_blocked_url(request, counts) if status == JobStatus.FAILED else None,
         state=status and status.label,
         order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
         acts=list(bulk_buttons_for(request, status, wanted, count, _is_alone(status, counts)))
@@ -117,6 +118,13 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         is_filter_inexact=wanted and wanted.values() is None,
         **_context_of(request, shown, status, facts),
     )
+
+
+def _blocked_url(request: HttpRequest, counts: dict[str, Count]) -> str | None:
+    """Return the URL of the matching blocked jobs, unless there are known to be none."""
+    if counts.get(JobStatus.BLOCKED) == Count(0):
+        return None
+    return _query(request, status=JobStatus.BLOCKED.value)
 
 
 def _is_alone(state: State, counts: dict[str, Count]) -> bool:
