@@ -7,6 +7,7 @@ from .definitions.attempts.context import JobContext, keep_partial_work
 from .definitions.attempts.progress import JobProgress
 from .definitions.definition import JobDefinition
 from .definitions.gates.breakers import Breaker, RetryBudget
+from .definitions.gates.exhaustion import LimitExhausted
 from .definitions.gates.limits import Limit
 from .definitions.retries import Backoff
 from .definitions.schedules.declaration import ScheduleOptions
@@ -41,6 +42,7 @@ __all__ = [
     "JobRequest",
     "JobStatus",
     "Limit",
+    "LimitExhausted",
     "Message",
     "PreparedJob",
     "Retry",

@@ -10,6 +10,9 @@ from typing import Final
 #: Followed by the name of the limit and, if it has keys, ``/KEY``.
 LIMIT: Final = "limit "
 
+#: Replaces ``LIMIT`` in the rows of ``limit_uses`` that record that a limit is exhausted.
+EXHAUSTED: Final = "exhausted "
+
 #: Followed by ``TENANT/KEY``.
 GROUP: Final = "group "
 
@@ -33,6 +36,7 @@ SUPERSEDED: Final = f"{KEY}superseded"
 
 PREFIXES: Final = {
     "LIMIT": LIMIT,
+    "EXHAUSTED": EXHAUSTED,
     "GROUP": GROUP,
     "BREAKER": BREAKER,
     "PAUSE": PAUSE,

@@ -372,6 +372,7 @@ def change_limit(
     *,
     concurrency: int | EllipsisType | None = ...,
     per_period: int | EllipsisType | None = ...,
+    resume: bool = False,
     reason: str = "",
     user: Actor = None,
 ) -> None:
@@ -379,13 +380,14 @@ def change_limit(
 
     ``per_period`` counts jobs per declared period, or per minute if the limit declares no rate.
     0 lets no job start, and None restores the declared number. An override survives deploys.
+    ``resume`` ends the wait after a job has raised ``LimitExhausted``, for all keys.
     """
     given = {"concurrency": concurrency, "per_period": per_period}
     numbers = {option: number for option, number in given.items() if number is not ...}
-    if not numbers:
-        raise OperationError("Pass concurrency, per_period or both.")
+    if not (numbers or resume):
+        raise OperationError("Pass concurrency, per_period or both, or resume=True.")
     name = limit.name if isinstance(limit, Limit) else limit
-    limits.override_limit(user, name, reason, **numbers)
+    limits.override_limit(user, name, reason, resume=resume, **numbers)
 
 
 def open_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:

@@ -319,6 +319,8 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         age = snapshot.now - (job.started_at or last.started_at)
         values |= {"snoozes": counted(snoozes), "age": span(age)}
         text = _("Job #%(job)d was snoozed by its handler.")
+        if values["reason"] and not last.error_class:
+            text += " %(reason)s."
         if snoozes > 1:
             text += " " + _("It has snoozed %(snoozes)s times in %(age)s.")
     elif last.outcome != Outcome.RELEASED:

@@ -17,7 +17,7 @@ import urllib3
 
 from ..exceptions import EventRefused
 from ..outcomes import Cancel, Retry
-from ..parsing import Duration
+from ..parsing import Duration, parse_retry_after
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
 from .http_requests import HOOKS, Request, new_pools
@@ -36,7 +36,6 @@ _LATER: Final = (429, 503)
 #: The status code with which a receiver unsubscribes.
 _GONE: Final = 410
 
-_LONGEST_PAUSE: Final = timedelta(hours=1)
 _SECRET_PREFIX: Final = "whsec_"  # noqa: S105
 
 #: The minimum of Standard Webhooks.
@@ -189,13 +188,8 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
 
 def _pause_of(response: urllib3.BaseHTTPResponse) -> timedelta | None:
     """Return the delay in Retry-After, or None if it is missing, invalid or under a second."""
-    try:
-        seconds = urllib3.Retry().parse_retry_after(response.headers.get("retry-after", ""))
-    except (urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
-        return None
-    return (
-        timedelta(seconds=min(seconds, _LONGEST_PAUSE.total_seconds())) if seconds >= 1 else None
-    )
+    pause = parse_retry_after(response.headers.get("retry-after"))
+    return pause if pause and pause >= timedelta(seconds=1) else None
 
 
 def _key_of(secret: str) -> bytes:

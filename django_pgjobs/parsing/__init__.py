@@ -12,6 +12,7 @@ from .errors import ParseError, short_repr
 from .json_text import parse_json
 from .lists import parse_id, parse_ids, parse_list
 from .plain_values import make_plain, plain, plain_label
+from .retry_after import parse_retry_after
 from .scalars import parse_boolean, parse_decimal, parse_integer, parse_size
 
 __all__ = [
@@ -30,6 +31,7 @@ __all__ = [
     "parse_integer",
     "parse_json",
     "parse_list",
+    "parse_retry_after",
     "parse_size",
     "parse_time",
     "parse_time_zone",

@@ -33,7 +33,7 @@ _UNITS: Final = {
 }
 
 #: From 2020 to 2065. As a delay, this would be 50 years or more.
-_UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
+UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
 
 _PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
 _CLOCK: Final = re.compile(
@@ -59,9 +59,7 @@ def parse_duration(value: object) -> timedelta:
         else:
             seconds = _read_seconds(clean_text(value).lower(), value)
             _warn_once(clean_text(value))
-        if _UNIX_TIMES[0] <= seconds < _UNIX_TIMES[1] and re.fullmatch(
-            r"\s*[\d.]+\s*", str(value)
-        ):
+        if UNIX_TIMES[0] <= seconds < UNIX_TIMES[1] and re.fullmatch(r"\s*[\d.]+\s*", str(value)):
             template = gettext_noop(
                 "%(value)s looks like a Unix time, not a number of seconds to wait."
             )

@@ -55,6 +55,7 @@ class Ending:
             continues the same work, so its rate limits don't charge it again.
         successful_calls: How many parts of the attempt count as successes for its breaker.
         retries_call: Such a part has failed, and the snooze is its backoff. That is no suspension.
+        exhausted_gate: A limit under which no job may start for the time ``exhausted_for``.
     """
 
     id: JobId
@@ -79,6 +80,8 @@ class Ending:
     is_suspension: bool = False
     successful_calls: int = 0
     retries_call: bool = False
+    exhausted_gate: str | None = None
+    exhausted_for: timedelta | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,6 +47,7 @@ class Attempt:
         report: Reports the attempt, given what was recorded.
         scope: The variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
+        is_withdrawn: A limit was exhausted after its admission, so its pool must requeue it.
         lock: Guards the phase, the outcome and the unsent signals.
     """
 
@@ -64,6 +65,7 @@ class Attempt:
     report: Callable[[EndedJob], None] | None = None
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
+    is_withdrawn: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def advance(self, phase: Phase) -> bool:
@@ -240,6 +242,12 @@ class AttemptsInFlight:
         with self._changed:
             self._given_up.add(attempt.job.fence_token)
         self.remove([attempt])
+
+    def withdraw(self, gates: set[str]) -> None:
+        """Keep the attempts under these limits from starting, with the rest of their chunks."""
+        for attempt in self.all():
+            if not gates.isdisjoint(attempt.job.gates):
+                attempt.is_withdrawn = attempt.together[0].is_withdrawn = True
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""

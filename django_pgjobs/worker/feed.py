@@ -30,6 +30,7 @@ from .claim.chores import Chores, WorkFinder
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
+from .claim.exhaustion import ExhaustionWatch
 from .claim.fetcher import Fetcher
 from .claim.idleness import Sleeper
 from .claim.orphans import OrphanedClaims
@@ -98,6 +99,7 @@ class Feed:
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
+        self._exhaustion = ExhaustionWatch(self.in_flight, worker.capacity)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -259,6 +261,7 @@ class Feed:
             orphans=orphans,
             tally=self.tally,
             admission=self.admission,
+            exhaustion=self._exhaustion,
             release_stalled=self._worker.release_stalled,
         )
 
@@ -282,6 +285,7 @@ class Feed:
         # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)
         self._worker.submit([attempt for attempt in attempts if attempt.takes_slot])
+        self._exhaustion.note(attempts)
 
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
         if self._settings.shards:

@@ -10,10 +10,20 @@ from time import sleep
 
 from django.db import connection
 
+import django_pgjobs
 from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
 from tests.combinations import ledger
 from tests.combinations.client import Client
-from tests.combinations.plan import DEBOUNCE, LIMITS, SPAWNED, Call, Request, Spec, draw_kinds
+from tests.combinations.plan import (
+    DEBOUNCE,
+    EXHAUSTED_FOR,
+    LIMITS,
+    SPAWNED,
+    Call,
+    Request,
+    Spec,
+    draw_kinds,
+)
 from tests.reports.observer import note_cancellation
 
 UNIQUENESS = {
@@ -106,6 +116,10 @@ def _work(context):
     # Long enough for jobs that wrongly run together to overlap in the ledger.
     sleep(0.01)
     _note("end", context, ending=ending)
+    limits = KINDS[context.name].limits
+    if (ending, calls) == ("snooze", 1) and limits and hasattr(django_pgjobs, "LimitExhausted"):
+        _note("exhausted", context, limit=limits[0])
+        return django_pgjobs.LimitExhausted(limits[0], str(EXHAUSTED_FOR))
     return ERRORS[ending]() if ending in ERRORS else None
 
 
@@ -174,4 +188,5 @@ def _declare(kind):
     )(_handler_of(kind))
 
 
-JOBS = {kind.name: _declare(kind) for kind in [SPAWNED, *draw_kinds(os.environ[ledger.SEED])]}
+KINDS = {kind.name: kind for kind in [SPAWNED, *draw_kinds(os.environ[ledger.SEED])]}
+JOBS = {name: _declare(kind) for name, kind in KINDS.items()}

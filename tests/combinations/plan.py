@@ -20,6 +20,9 @@ LIMITS = {
 #: Seconds.
 DEBOUNCE = 0.3
 
+#: Seconds for which a job with limits exhausts its first one, if it snoozes on its first call.
+EXHAUSTED_FOR = 1
+
 #: How often each feature applies in a scenario that uses it.
 FEATURES = {
     "idempotency_key": 0.7,

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from django.db.models import Q, QuerySet
 from django.http import HttpRequest
+from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may
@@ -17,7 +18,7 @@ from ...conf import get_connection
 from ...definitions.gates.keys import shared_key
 from ...gate_names import GROUP, LIMIT
 from ...models import ActiveJob, Breaker, Limit, Quota
-from ...observability.durations import duration
+from ...observability.durations import duration, local_time
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ..common.charts import Sparkline, sparkline
@@ -216,5 +217,8 @@ def _line_of(row: LimitRow) -> LimitLine:
         for used, most, text in bounds
         if used is not None and most is not None
     ]
+    if row.exhausted_for:
+        until = f"{local_time(timezone.now() + row.exhausted_for):%H:%M:%S}"
+        parts.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
     fullest = max((part for part, _text in parts), default=0.0)
     return LimitLine(row, fullest, ", ".join(text for _part, text in parts) or _("unlimited"))

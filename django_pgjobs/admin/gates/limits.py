@@ -24,6 +24,11 @@ class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
 
     at_a_time_override = count_field(gettext_lazy("Concurrency override"), _HELP)
     per_period_override = count_field(gettext_lazy("Per-period override"), _HELP)
+    resume = forms.BooleanField(
+        label=gettext_lazy("Resume now"),
+        help_text=gettext_lazy("If a job has reported the limit as exhausted, end the wait."),
+        required=False,
+    )
     reason = reason_field(required=False)
 
     class Meta:
@@ -59,7 +64,8 @@ class LimitAdmin(ConfigAdmin, ListPage):
         return super().render_change_form(request, context, *args, **kwargs)
 
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
-        return (*self.fields, "reason") if self.has_change_permission(request) else self.fields
+        may_change = self.has_change_permission(request)
+        return (*self.fields, "resume", "reason") if may_change else self.fields
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Override the limit on all shards."""
@@ -67,9 +73,9 @@ class LimitAdmin(ConfigAdmin, ListPage):
         numbers = {
             option: values[name] for option, name in views.limits.COLUMNS.items() if name in values
         }
-        reason = form.cleaned_data.get("reason", "")
+        reason, resume = form.cleaned_data.get("reason", ""), values.get("resume", False)
         with on_shard(None):
-            views.limits.override_limit(request.user, obj.pk, reason, **numbers)
+            views.limits.override_limit(request.user, obj.pk, reason, resume=resume, **numbers)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

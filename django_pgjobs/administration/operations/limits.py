@@ -5,12 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from django.db import connections, transaction
+from django.db.models import Q
 
 from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
+from ...gate_names import EXHAUSTED
 from ...models import Limit
+from ...models.internal import LimitUse
 from ...parsing import plain
 from ...store.gates.admission import declare_limits
 from ...suggestions import suggest
@@ -25,8 +28,13 @@ COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_period
 
 
 @on_shards_that_know
-def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) -> None:
-    """Set ``concurrency``, ``per_period`` or both. None restores the declared number."""
+def override_limit(
+    actor: Actor, name: str, reason: str, *, resume: bool = False, **numbers: int | None
+) -> None:
+    """Set ``concurrency``, ``per_period`` or both. None restores the declared number.
+
+    ``resume`` ends the wait after ``LimitExhausted``, for all keys.
+    """
     require(actor, CHANGE_LIMIT)
     check_reason(reason)
     numbers = {option: plain(number) for option, number in numbers.items()}
@@ -40,7 +48,7 @@ def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) 
         declared = [limit for limit in registry.limits() if limit.name == name]
         if declared and not limits.filter(pk=name).exists():
             declare_limits(connections[limits.db], declared)
-        if not (is_text(name, 255) and limits.filter(pk=name).update(**values)):
+        if not (is_text(name, 255) and limits.filter(pk=name).exists()):
             known = {
                 *limits.values_list("pk", flat=True),
                 *(one.name for one in registry.limits()),
@@ -48,5 +56,10 @@ def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) 
             raise OperationError(
                 f"There is no limit {name!r}. {suggest(str(name), sorted(known))}"
             )
+        limits.filter(pk=name).update(**values)
         written = {column: str(number) for column, number in values.items()}
+        if resume:
+            is_report = Q(gate=EXHAUSTED + name) | Q(gate__startswith=f"{EXHAUSTED}{name}/")
+            LimitUse.objects.using(limits.db).filter(is_report).delete()
+            written["resume"] = "True"
         record(actor, "change limit", name, reason=reason, details=written)

@@ -22,6 +22,7 @@ from ...store.outages import connection_of, is_unavailable
 from ...store.steps import Step
 from ..attempts.errors import chain_of, class_path
 from ..attempts.timeouts import interruptible, uninterruptible
+from ..gates.exhaustion import exhaustion_in
 from ..registry import registry
 from ..retries import (
     Backoff,
@@ -114,7 +115,8 @@ class Call:
     def _fail(self, step: Step, error: Exception) -> NoReturn:
         """Suspend the job until the step's next try, or raise its error."""
         journal = self.journal
-        if self._is_outage(error) or isinstance(error, _INTERRUPTIONS) or journal.is_late():
+        is_interrupted = isinstance(exhaustion_in(error) or error, _INTERRUPTIONS)
+        if self._is_outage(error) or is_interrupted or journal.is_late():
             raise error
         # It may have been committed anyway, as when an on_commit hook raises.
         if self.atomic and journal.has_finished(step):

@@ -19,7 +19,7 @@ from ...store.execute import Executor
 from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
 from ...store.pauses import read_job_pauses
 from ..database.findings import grouped
-from ..durations import duration
+from ..durations import duration, local_time
 from ..status.problems import COUNT_AT_MOST
 
 _TOO_MANY_FAILURES: Final = re.compile(
@@ -115,11 +115,24 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
     limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
     free = read_limit_capacity(connection, LIMIT + gate)
+    if free is not None and free.exhausted_for:
+        return _explain_exhaustion(job, gate, now, free.exhausted_for)
     shortage = None if limit is None or free is None else _shortage(job, limit, free)
     if shortage is None:
         return _over(job, _("limit '%(name)s'") % {"name": gate})
     text = _("Job #%(job)d is blocked by limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
     return Hold(text, shortage)
+
+
+def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, left: timedelta) -> Hold:
+    text = _("Job #%(job)d is blocked by limit '%(limit)s', which is exhausted until %(time)s.")
+    details = _(
+        "A job raised LimitExhausted. The jobs resume in %(left)s, or when you resume the limit "
+        "in the admin, under Limits."
+    )
+    until = f"{local_time(now + left):%H:%M:%S %Z}"
+    values = {"job": job.pk, "limit": gate, "time": until, "left": span(left)}
+    return Hold(text % values, details % values)
 
 
 def _shortage(job: ActiveJob, limit: Limit, free: LimitCapacity) -> str | None:

@@ -21,6 +21,7 @@ from ...gate_names import BATCH, JOB, LIMIT
 from ...states import JobStatus
 from ...store.execute import Executor
 from ...store.monitoring import stuck
+from ...store.monitoring.gates import ExhaustedLimit, list_exhausted_limits
 from ...store.monitoring.jobs import UsualTime, read_usual_times
 from ...store.monitoring.queues import TARGET
 from .problems import COUNT_AT_MOST
@@ -41,6 +42,9 @@ REFUSED_WITHIN: Final = timedelta(minutes=15)
 #: A job that reports progress and has no history may go this long without advancing.
 _WITH_PROGRESS: Final = timedelta(hours=1)
 
+#: A limit may be exhausted for this long, as long as no job is late.
+_EXHAUSTED_FOR: Final = timedelta(minutes=10)
+
 #: This many failures of one job, or skips of one schedule, are no longer chance.
 _REPEATEDLY: Final = 3
 
@@ -58,6 +62,7 @@ class Backlog:
         blocked: the blocked jobs that are due, late or not.
         blockers: by gate, the jobs that keep late jobs, batches and schedules waiting.
         limits: by name, the limits that have late jobs.
+        exhausted: the limits that jobs have recently reported as exhausted.
         usual: by name, the usual run times of the jobs in ``runs``.
         missing: the names that schedules enqueue, and that no job has.
     """
@@ -65,6 +70,7 @@ class Backlog:
     blocked: list[stuck.BlockedJobs] = field(default_factory=list)
     blockers: dict[str, list[stuck.Blocker]] = field(default_factory=dict)
     limits: dict[str, stuck.LimitRule] = field(default_factory=dict)
+    exhausted: list[ExhaustedLimit] = field(default_factory=list)
     runs: list[stuck.LongRun] = field(default_factory=list)
     usual: dict[str, UsualTime] = field(default_factory=dict)
     failures: list[stuck.Failures] = field(default_factory=list)
@@ -97,6 +103,7 @@ def read_backlog(connection: Executor, now: datetime, expected_waits: Collection
         blocked=blocked,
         blockers=dict(blockers),
         limits={rule.name: rule for rule in stuck.list_limit_rules(connection, limits)},
+        exhausted=list_exhausted_limits(connection, walked=COUNT_AT_MOST),
         runs=runs,
         usual=read_usual_times(connection, names, most=100, within=USUAL_WITHIN),
         failures=failures,
@@ -132,6 +139,13 @@ def read_failures(
 def is_late(jobs: stuck.BlockedJobs) -> bool:
     """Return whether blocked jobs have been due for longer than their target."""
     return jobs.age > jobs.target
+
+
+def stays_exhausted(limit: ExhaustedLimit, blocked: Collection[stuck.BlockedJobs]) -> bool:
+    """Return whether a limit has been exhausted for too long, or that explains its late jobs."""
+    return limit.age > min(
+        [_EXHAUSTED_FOR, *(jobs.target / 2 for jobs in blocked if is_late(jobs))]
+    )
 
 
 def is_dependency(gate: str) -> bool:

@@ -15,7 +15,15 @@ from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import BlockedJobs, Blocker, LongRun
 from ...store.pauses import JobPauseState
 from . import stuck_problems as report
-from .lateness import Backlog, declared_name, is_dependency, is_late, keeps_failing, seems_hung
+from .lateness import (
+    Backlog,
+    declared_name,
+    is_dependency,
+    is_late,
+    keeps_failing,
+    seems_hung,
+    stays_exhausted,
+)
 from .problems import Kind, Problem, key_of
 
 _DEPENDENTS: Final = "dependents"
@@ -81,9 +89,12 @@ class Tracer:
 
     def problems(self) -> list[Problem]:
         """Return the problems, causes and symptoms alike, including the others."""
+        exhausted = {one.key: one for one in self._of_exhausted_limits()}
         symptoms = [
             *map(self._blame_hung_jobs, self._others),
-            *self._of_gates(),
+            *exhausted.values(),
+            # The advice to raise such a limit would be wrong.
+            *(one for one in self._of_gates() if one.key not in exhausted),
             *self._of_batches(),
             *self._of_schedules(),
         ]
@@ -129,6 +140,13 @@ class Tracer:
             if runs and 2 * len(runs) >= running:
                 return replace(problem, cause=self._suspected[runs[0].id])
         return problem
+
+    def _of_exhausted_limits(self) -> Iterator[Problem]:
+        for limit in self._backlog.exhausted:
+            gate = LIMIT + limit.name
+            blocked = [one for one in self._backlog.blocked if one.gate.partition("/")[0] == gate]
+            if limit.name not in self._slow_limits and stays_exhausted(limit, blocked):
+                yield report.exhausted_limit_problem(limit, blocked)
 
     def _of_gates(self) -> Iterator[Problem]:
         alike: defaultdict[str, list[BlockedJobs]] = defaultdict(list)

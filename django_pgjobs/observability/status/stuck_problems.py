@@ -11,6 +11,7 @@ from django.utils.translation import ngettext
 from ...administration.access.actors import shown
 from ...states import JobStatus
 from ...store.monitoring import stuck
+from ...store.monitoring.gates import ExhaustedLimit
 from ...store.monitoring.jobs import UsualTime
 from ...store.pauses import JobPauseState
 from ..durations import duration
@@ -139,6 +140,27 @@ def limit_problem(
         key=key_of("limit", limit.name),
         subject=Subject.LIMIT,
         name=limit.name,
+    )
+
+
+def exhausted_limit_problem(limit: ExhaustedLimit, blocked: Blocked) -> Problem:
+    """Report a limit that stays exhausted. It has the key of ``limit_problem``, for one alert."""
+    advice = _(
+        "Its jobs have raised LimitExhausted. Check the quota and the status of the service "
+        "that they call, or lower the limit to what it allows."
+    )
+    return describe(
+        _("Limit '%(name)s' stays exhausted.") % {"name": limit.name},
+        advice,
+        _('If it is slow on purpose, add it to PGJOBS["SLOW_LIMITS"].'),
+        kind=Kind.BLOCKED,
+        key=key_of("limit", limit.name),
+        subject=Subject.LIMIT,
+        name=limit.name,
+        job_id=blocked[0].job_id if blocked else None,
+        is_error=True,
+        size=max(1, sum(jobs.jobs for jobs in blocked)),
+        age=limit.age,
     )
 
 

@@ -45,7 +45,7 @@ OR EXISTS (
         )
         WHEN starts_with(line.gate, @LIMIT_GATE) THEN (
             SELECT least(room.seats, room.uses) >= least(greatest(line.cost, 1), room.most)
-            FROM room_of_limit(line.gate, statement_timestamp()) AS room
+            FROM @usable_room(line.gate, statement_timestamp()) AS room
         )
     END
 ) AS is_left

@@ -48,7 +48,7 @@ chosen AS MATERIALIZED (
         judged.costs,
         judged.expires_at
     FROM judged
-    CROSS JOIN LATERAL room_of_limit(judged.waits_for, statement_timestamp()) AS room
+    CROSS JOIN LATERAL @usable_room(judged.waits_for, statement_timestamp()) AS room
     WHERE judged.is_starving
         AND judged.costs IS NOT NULL
         -- Not if the rate limit stays exhausted for longer than the reservation would last.

@@ -85,7 +85,7 @@ rooms AS MATERIALIZED (
         greatest(room.used_at, clock.now) AS now
     FROM clock
     CROSS JOIN (SELECT DISTINCT asked.gate FROM asked) AS named
-    LEFT JOIN LATERAL room_of_limit(named.gate, clock.now) AS room ON true
+    LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
 ),
 judged AS MATERIALIZED (
     SELECT asked.id,

@@ -13,7 +13,7 @@
 -- back the jobs behind it, so that it does not starve.
 --
 -- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null),
--- `last_tenant` (the one served last) and `opens_in` (the time until a counted use expires, or null).
+-- `last_tenant` (the one served last) and `opens_in` (the time until a counted use or an exhaustion expires, or null).
 -- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines
 WITH clock AS MATERIALIZED (
@@ -41,7 +41,7 @@ rooms AS MATERIALIZED (
         %(gates)s::text[],
         %(after_tenants)s::bigint[]
     ) AS named (gate, after_tenant)
-    LEFT JOIN LATERAL room_of_limit(named.gate, clock.now) AS room ON true
+    LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
     LEFT JOIN reserved ON reserved.gate = named.gate
 ),
 tenants AS MATERIALIZED (

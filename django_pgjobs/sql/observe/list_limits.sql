@@ -2,7 +2,7 @@
 --
 -- starts   text[]  the first gate of each range to list
 -- ends     text[]  the first gate after each range
--- walked   int     maximum keys to visit per range and kind: with blocked jobs, with permits held, recently used
+-- walked   int     maximum keys to visit per range and kind: with blocked jobs, with permits held, recently used, exhausted
 -- counted  int     count each key's blocked jobs up to this number
 -- limit    int     at least 1
 -- skipped  int     the number of rows on earlier pages
@@ -68,6 +68,17 @@ gates AS (
     SELECT occupied.gate FROM occupied WHERE occupied.step > 0
     UNION
     SELECT used.gate FROM used WHERE used.step > 0
+    UNION
+    SELECT @LIMIT_GATE || @gate_subject(exhausted.gate)
+    FROM ranges
+    CROSS JOIN LATERAL (
+        SELECT limit_uses.gate
+        FROM limit_uses
+        WHERE limit_uses.gate >= @exhaustion_gate(ranges.low)
+            AND limit_uses.gate < @exhaustion_gate(ranges.high)
+        ORDER BY limit_uses.gate
+        LIMIT %(walked)s::integer
+    ) AS exhausted
 )
 SELECT limits.name,
     coalesce(substr(@gate_subject(gates.gate), length(limits.name) + 2), '') AS key,
@@ -77,7 +88,8 @@ SELECT limits.name,
     coalesce(limits.per_period_override, limits.per_period) AS per_period,
     limits.period,
     room.opens_at - clock.now AS opens_in,
-    line.count AS waiting
+    line.count AS waiting,
+    @exhausted_until(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) - clock.now AS exhausted_for
 FROM limits
 CROSS JOIN (SELECT clock_timestamp() AS now) AS clock
 LEFT JOIN gates ON split_part(@gate_subject(gates.gate), '/', 1) = limits.name

@@ -15,6 +15,7 @@ SELECT room.seats,
         WHERE job_seats.gate = %(gate)s::text
         ORDER BY job_seats.job_id
         LIMIT 10
-    ) AS inside
+    ) AS inside,
+    @exhausted_until(%(gate)s::text, clock.now) - clock.now AS exhausted_for
 FROM (SELECT clock_timestamp() AS now) AS clock
 CROSS JOIN LATERAL room_of_limit(%(gate)s::text, clock.now) AS room

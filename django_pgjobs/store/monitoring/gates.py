@@ -29,12 +29,22 @@ class LimitCapacity:
         uses: how many more jobs may start in this period; None if the rate is unlimited.
         opens_in: the time until an earlier start stops counting against the rate, or None.
         inside: up to 10 running jobs that hold a permit.
+        exhausted_for: the time left if a job has reported it as exhausted, or None.
     """
 
     seats: int | None
     uses: int | None
     opens_in: timedelta | None
     inside: list[JobId]
+    exhausted_for: timedelta | None
+
+
+@dataclass(frozen=True, slots=True)
+class ExhaustedLimit:
+    """A limit that has been exhausted for ``age``, apart from brief gaps."""
+
+    name: str
+    age: timedelta
 
 
 def count_held(connection: Executor, *, limit: int) -> list[HeldJobs]:
@@ -51,6 +61,12 @@ def read_limit_capacity(connection: Executor, gate: str) -> LimitCapacity | None
     """Return the free capacity of a limit. See sql/observe/read_limit_capacity.sql."""
     found = fetch_rows(connection, "observe/read_limit_capacity", {"gate": gate}, LimitCapacity)
     return found[0] if found else None
+
+
+def list_exhausted_limits(connection: Executor, *, walked: int) -> list[ExhaustedLimit]:
+    """Return the recently exhausted limits. See sql/observe/list_exhausted_limits.sql."""
+    params = {"walked": walked}
+    return fetch_rows(connection, "observe/list_exhausted_limits", params, ExhaustedLimit)
 
 
 def find_next_of_group(connection: Executor, gate: str) -> JobId | None:

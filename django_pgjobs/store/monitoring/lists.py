@@ -148,6 +148,7 @@ class LimitRow:
         used: starts counted in the current period; None if the rate is unlimited.
         opens_in: the time until an earlier start stops counting against the rate, or None.
         waiting: jobs that the limit blocks, counted up to a bound.
+        exhausted_for: the time left if a job has reported it as exhausted, or None.
     """
 
     name: str
@@ -159,6 +160,7 @@ class LimitRow:
     period: timedelta
     opens_in: timedelta | None
     waiting: int
+    exhausted_for: timedelta | None
 
 
 @dataclass(frozen=True, slots=True)

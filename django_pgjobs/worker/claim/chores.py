@@ -13,6 +13,7 @@ from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
 from ..finish.tally import Tally
 from .admission import Admission
 from .context import ClaimContext
+from .exhaustion import ExhaustionWatch
 from .orphans import OrphanedClaims
 from .queue_order import EMPTY_FOR
 
@@ -42,6 +43,7 @@ class Chores:
     orphans: OrphanedClaims
     tally: Tally
     admission: Admission
+    exhaustion: ExhaustionWatch
     release_stalled: Callable[[], None]
     _check_prefetch_at: float = 0.0
 
@@ -52,6 +54,7 @@ class Chores:
         if monotonic() >= self._check_prefetch_at:
             self.release_stalled()
             self._check_prefetch_at = monotonic() + CHECK_PREFETCH_EVERY
+        self.exhaustion.check_if_due(self.context.session.connection)
         self.tally.exchange_if_due(self.context.session.connection)
         self.admission.prepare(self.context.session.connection)
 
@@ -63,6 +66,7 @@ class Chores:
     def due_in(self) -> float:
         """Return the seconds that an idle claimer may sleep without delaying a chore."""
         longest = CHECK_PREFETCH_EVERY if self.context.capacity.has_prefetched else inf
+        longest = min(longest, self.exhaustion.due_in())
         opens_in = self.admission.opens_in()
         return longest if opens_in is None else min(longest, max(0.0, opens_in))
 

@@ -141,6 +141,7 @@ class Claimer(ServiceThread):
     def _wait_for_room(self) -> bool:
         """Wait briefly for room in the pools and for this shard's turn. Return True on both."""
         timeout = FULL_AFTER if self._sleeper.is_marked else CHECK_PREFETCH_EVERY
+        timeout = min(timeout, self._chores.exhaustion.due_in())
         has_room = self._context.in_flight.wait_for(self._take_turn, timeout=timeout)
         self._sleeper.apply_notifications()
         return has_room

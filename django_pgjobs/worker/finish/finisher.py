@@ -33,6 +33,7 @@ from ...store.finish import (
     find_row_locked_jobs,
 )
 from ...store.gates.dependencies import gates_of
+from ...store.gates.exhaustion import exhaust_limits
 from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
@@ -121,6 +122,9 @@ class Finisher(ServiceThread):
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Queue an outcome to be recorded."""
         self._submitted.put((attempt, outcome))
+        if isinstance(outcome, Ending) and outcome.exhausted_gate:
+            # The slot takes its next prefetched job before the outcome is written.
+            self._in_flight.withdraw({outcome.exhausted_gate})
 
     def stop(self, *, timeout: float) -> None:
         """Record the submitted outcomes and stop. Give up after ``timeout`` seconds.
@@ -290,6 +294,9 @@ class Finisher(ServiceThread):
 
     def _end(self, batch: Sequence[Ended]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
+        # First, because the end of an attempt frees its permits.
+        if reports := _exhaustions(batch):
+            exhaust_limits(self._session.connection, reports, worker_id=self._worker_id)
         return end_attempts(
             self._session.connection,
             [
@@ -337,6 +344,10 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
+def _exhaustions(batch: Sequence[Ended]) -> list[Ending]:
+    return [one for _, one in batch if isinstance(one, Ending) and one.exhausted_gate]
+
+
 def _measured_as(ending: Ending, stored: EndedJob) -> str:
     if stored.outcome == Outcome.SNOOZED:
         if ending.retries_call:
@@ -365,4 +376,7 @@ def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:
             seen.clear()
         seen.add(job_id)
         (endings if isinstance(item[1], Ending) else successes).append(item)
+    if _exhaustions(endings):
+        # Or the successes would hand their permits to further jobs.
+        parts[-2:] = endings, successes
     return [part for part in parts if part]

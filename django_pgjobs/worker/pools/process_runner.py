@@ -145,7 +145,7 @@ class ProcessRunner:
             self._attempt, self._is_cancelled = attempt, False
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
-            if attempt.context.is_cancelled or attempt.context.is_stopping:
+            if attempt.context.is_cancelled or attempt.context.is_stopping or attempt.is_withdrawn:
                 decide(attempt, released(attempt))
             elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)

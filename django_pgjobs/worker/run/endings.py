@@ -28,7 +28,9 @@ from ...definitions.attempts.errors import (
     traceback_of,
 )
 from ...definitions.definition import JobDefinition
+from ...definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from ...definitions.pools import ASYNC
+from ...definitions.registry import registry
 from ...definitions.retries import Backoff, chosen_delay, may_succeed
 from ...exceptions import (
     EncryptionKeyMissing,
@@ -39,6 +41,7 @@ from ...exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
+from ...gate_names import LIMIT
 from ...outcomes import Cancel, Expired, Retry, Snooze, Suspended, suspension_in
 from ...states import EXPIRED, FAILURES, Outcome
 from ...store.finish import Ending
@@ -73,7 +76,9 @@ def classify(attempt: Attempt, error: BaseException) -> Ending:
 
 def _classify(attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
-    match error := suspension_in(error) or error:
+    match error := suspension_in(error) or exhaustion_in(error) or error:
+        case LimitExhausted():
+            return _exhausted(attempt, error)
         case Snooze() | Suspended():
             return Ending(
                 id=job_id,
@@ -96,6 +101,31 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
             log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
     return _failed(attempt, error)
+
+
+def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
+    """Return a snooze that also closes a limit."""
+    job, name, duration = attempt.job, error.limit_name, _checked(error.delay)
+    own = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
+    if own is None:
+        message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
+        log(logging.WARNING, message, name, job.id, job.job_name)
+    return Ending(
+        id=job.id,
+        fence_token=job.fence_token,
+        outcome=Outcome.SNOOZED,
+        # Admission blocks the job with the others, so that they all resume together.
+        delay=timedelta(0) if own else duration,
+        error_message=message_of(error),
+        exhausted_gate=own or _unkeyed_gate(name),
+        exhausted_for=duration,
+    )
+
+
+def _unkeyed_gate(name: str) -> str | None:
+    """Return the gate of a limit that other jobs declare, unless it is unknown or has keys."""
+    limits = (limit for job in registry for limit in job.limits if limit.name == name)
+    return next((one.gate_of(0, {}) for one in limits if not (one.by or one.per_tenant)), None)
 
 
 def _interrupted(attempt: Attempt, error: BaseException) -> Ending | None:

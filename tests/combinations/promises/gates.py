@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from itertools import pairwise, permutations
 
-from tests.combinations.plan import LIMITS
+from tests.combinations.plan import EXHAUSTED_FOR, LIMITS
 
 
 def group_runs_one_job_at_a_time(history):
@@ -53,6 +53,17 @@ def rate_limit_is_never_exceeded(history):
             ]
             if len(window) > limit["per_second"]:
                 yield tuple(window)
+
+
+def exhausted_limit_starts_no_job(history):
+    """After LimitExhausted, no job under that key of the limit starts until the time is over."""
+    for limit, runs in _runs_by_limit(history):
+        for run in runs:
+            same = {"job": run.job, "claim": run.claim}
+            reports = [r for r in history.events("exhausted", **same) if LIMITS[r.limit] is limit]
+            for attempt in history.events("attempt", outcome="snoozed", **same) if reports else ():
+                since, until = attempt.ended_at, reports[0].at + EXHAUSTED_FOR
+                yield from ((run, r) for r in runs if since < r.claimed and r.started < until)
 
 
 def tenant_cap_is_never_exceeded(history):

@@ -1,0 +1,55 @@
+"""LimitExhausted: the outcome with which a handler makes all jobs of a limit back off."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
+
+from ...outcomes import Snooze
+from ...parsing import Duration, parse_retry_after, plain, short_repr
+from .limits import Limit
+
+_DEFAULT: Final = timedelta(seconds=30)
+
+#: No attempt is counted, so "Retry-After: 0" would otherwise cause a tight loop.
+_SHORTEST: Final = timedelta(seconds=1)
+
+_TYPES: Final = (timedelta, datetime, int, float, Decimal, str, bytes, type(None))
+
+
+class LimitExhausted(Snooze):
+    """Block all jobs under a limit for a while, as after a 429, without counting the attempt.
+
+    Args:
+        limit: one of the job's limits, or its name. If it has keys, only the job's key is blocked.
+        retry_after: a duration, a datetime, or the value of a ``Retry-After`` header. The wait is
+            at least a second and at most an hour, and 30 seconds if the value is None or invalid.
+    """
+
+    def __init__(
+        self, limit: Limit | str, retry_after: Duration | datetime | bytes | None = None
+    ) -> None:
+        if not isinstance(limit, Limit | str):
+            raise TypeError(f"limit must be a Limit or its name, not {short_repr(limit)}.")
+        if isinstance(retry_after, bool) or not isinstance(retry_after, _TYPES):
+            raise TypeError(
+                "retry_after must be a duration, a datetime or the value of a Retry-After header, "
+                f"not a {type(retry_after).__name__}."
+            )
+        delay = parse_retry_after(plain(retry_after))
+        super().__init__(_DEFAULT if delay is None else max(delay, _SHORTEST))
+        self.limit_name: str = limit.name if isinstance(limit, Limit) else plain(limit)
+        seconds = self.delay.total_seconds()
+        self.args = (f"Limit {self.limit_name!r} is exhausted for {seconds:.4g} s.",)
+
+    def __reduce__(self) -> tuple[Any, Any]:
+        return type(self), (self.limit_name, self.delay)
+
+
+def exhaustion_in(error: BaseException) -> LimitExhausted | None:
+    """Return the exhaustion that ``error`` is, or the longest in a group that has nothing else."""
+    if isinstance(error, BaseExceptionGroup):
+        found = [exhaustion_in(one) for one in error.exceptions]
+        return max(filter(None, found), key=lambda one: one.delay) if all(found) else None
+    return error if isinstance(error, LimitExhausted) else None

@@ -1,0 +1,25 @@
+-- Limits that a handler has reported as exhausted. gates/exhaust_limits.sql describes their rows in limit_uses.
+
+-- exhaustion_gate(gate): the name under which the reports about a limit's gate are stored.
+(@EXHAUSTED_GATE || @gate_subject(@gate))
+
+-- exhausted_until(gate, time): when a limit that is exhausted at that time opens again; null if it isn't.
+(
+    SELECT max(report.used_at)
+    FROM limit_uses AS report
+    WHERE report.gate = @exhaustion_gate(@gate)
+        AND report.used_at > @time
+)
+
+-- usable_room(gate, time): like room_of_limit, but an exhausted limit has no room, even for a job that costs nothing.
+(
+    SELECT CASE WHEN exhausted.until IS NULL THEN free.seats ELSE -1 END AS seats,
+        CASE WHEN exhausted.until IS NULL THEN free.uses ELSE -1 END AS uses,
+        free.most,
+        free.period,
+        free.total,
+        free.used_at,
+        coalesce(exhausted.until, free.opens_at) AS opens_at
+    FROM room_of_limit(@gate, @time) AS free
+    CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
+)
