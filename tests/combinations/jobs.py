@@ -105,6 +105,10 @@ def _work(context):
     calls = ledger.append(f"marks/calls {context.id}", ".")
     endings = arguments["endings"]
     ending = endings[calls - 1] if calls <= len(endings) else "return"
+    limits = KINDS[context.name].limits
+    exhausts = calls == 1 and limits and hasattr(django_pgjobs, "LimitExhausted")
+    if exhausts and not endings and context.id % 5 == 0:
+        ending = "snooze"
     if arguments["reads_parents"]:
         _note_parents(context)
     if arguments["hold"] and _hold(context, arguments["hold"]):
@@ -116,8 +120,7 @@ def _work(context):
     # Long enough for jobs that wrongly run together to overlap in the ledger.
     sleep(0.01)
     _note("end", context, ending=ending)
-    limits = KINDS[context.name].limits
-    if (ending, calls) == ("snooze", 1) and limits and hasattr(django_pgjobs, "LimitExhausted"):
+    if exhausts and ending == "snooze":
         _note("exhausted", context, limit=limits[0])
         return django_pgjobs.LimitExhausted(limits[0], str(EXHAUSTED_FOR))
     return ERRORS[ending]() if ending in ERRORS else None

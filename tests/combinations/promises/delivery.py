@@ -145,6 +145,9 @@ def job_is_cancelled_only_for_a_reason(history):
             for one in history.enqueues_with_key(life.creator)
         )
         is_unwanted = not life.runs and life.creator.wants in {"after", "after_failed"}
+        # Between two attempts, a fallback waits again for a parent that is redriven.
+        if life.creator.wants == "after_failed" and life.is_unneeded:
+            is_unwanted |= any(one.at > life.started for one in history.events("redrive"))
         if not (
             _may_expire(history, life) or is_unwanted or (life.is_superseded and has_successor)
         ):
