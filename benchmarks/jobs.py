@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from datetime import timedelta
 from functools import partial
-from time import sleep
+from time import monotonic, sleep
 
 from django.db import transaction
 from django.db.models.functions import Now
@@ -168,3 +169,11 @@ def sleeper(context: JobContext) -> None:
 def wait_for(context: JobContext, job_id: int) -> None:
     """Stay suspended until another job has finished."""
     context.wait_for_job("other", job_id)
+
+
+@job(queue="async")
+async def speak(context: JobContext, *, seconds: int) -> None:
+    """Write a line with the time, 20 times a second."""
+    for _ in range(20 * seconds):
+        context.write(f"{monotonic():.3f}\n")
+        await asyncio.sleep(0.05)

@@ -21,6 +21,7 @@ from .producer.decorator import job, schedule
 from .producer.enqueued import Batch, EnqueuedJob, aget_job, get_job
 from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
 from .producer.options import EnqueueOptions
+from .producer.output import JobOutput
 from .producer.step_states import StepState
 from .states import JobStatus
 from .store.gates.dependencies import BatchProgress, EndedParent
@@ -38,6 +39,7 @@ __all__ = [
     "Job",
     "JobContext",
     "JobDefinition",
+    "JobOutput",
     "JobProgress",
     "JobRequest",
     "JobStatus",

@@ -1,4 +1,4 @@
-"""The URLs of the progress bars. Include them in the project's URLconf."""
+"""The URLs of the progress bars and live output. Include them in the project's URLconf."""
 
 from __future__ import annotations
 
@@ -10,4 +10,5 @@ app_name = "pgjobs"
 
 urlpatterns = [
     path("progress/<str:token>/", views.progress, name="progress"),
+    path("output/<str:token>/", views.output, name="output"),
 ]

@@ -1,13 +1,14 @@
-"""Progress bars for end users: signed URLs, and the view behind them.
+"""Progress bars and live output for end users: signed URLs, and the views behind them.
 
-Anyone with the URL can see that one bar until it expires. Unlike an id, it cannot be guessed.
+Anyone with the URL can see that one bar or text until it expires. It cannot be guessed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from datetime import timedelta
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from django.core import signing
 from django.core.exceptions import ImproperlyConfigured
@@ -21,10 +22,11 @@ from django.views.decorators.http import require_safe
 from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
-from .producer.enqueued import Batch, EnqueuedJob, get_job
+from .producer.enqueued import Batch, EnqueuedJob
 from .states import JobStatus
 
-_SALT: Final = "django_pgjobs.progress"
+#: Each view has its own, so that a progress token never reveals output.
+_SALT: Final = "django_pgjobs.{view}"
 
 #: Without JavaScript, the browser reloads the page after this many seconds.
 REFRESH_EVERY: Final = 3
@@ -66,14 +68,29 @@ def progress_url(
     Raises:
         ImproperlyConfigured: the project's URLconf does not include ``django_pgjobs.urls``.
     """
+    return _sign("progress", job, expires)
+
+
+def output_url(job: EnqueuedJob | int | str, *, expires: Duration = timedelta(days=1)) -> str:
+    """Like ``progress_url``, for a job's output. It serves a ``JobOutput`` as JSON.
+
+    Add ``?after=`` and the last response's ``position`` to get only what is new.
+    """
+    if isinstance(job, Batch):
+        raise TypeError("A batch has no output. Pass one of its jobs.")
+    return _sign("output", job, expires)
+
+
+def _sign(view: str, job: EnqueuedJob | Batch | int | str, expires: Duration) -> str:
     subject = [isinstance(job, Batch), parse_id(job if isinstance(job, int | str) else job.id)]
-    token = signing.dumps([*subject, int(parse_duration(expires).total_seconds())], salt=_SALT)
+    seconds = int(parse_duration(expires).total_seconds())
+    token = signing.dumps([*subject, seconds], salt=_SALT.format(view=view))
     try:
-        return reverse("pgjobs:progress", args=[token])
+        return reverse(f"pgjobs:{view}", args=[token])
     except NoReverseMatch as error:
         raise ImproperlyConfigured(
-            "Progress bars need a URL. Add path('jobs/', include('django_pgjobs.urls')) to your "
-            "project's urlpatterns."
+            f"The URL 'pgjobs:{view}' is missing. Add "
+            "path('jobs/', include('django_pgjobs.urls')) to your project's urlpatterns."
         ) from error
 
 
@@ -90,12 +107,31 @@ def progress_shown(job: EnqueuedJob | Batch) -> ShownProgress:
 @require_safe
 def progress(request: HttpRequest, token: str) -> HttpResponse:
     """Return a progress bar as an HTML fragment, or as JSON if the client prefers it."""
+    return _serve("progress", token, lambda job: _show_progress(request, progress_shown(job)))
+
+
+@never_cache
+@require_safe
+def output(request: HttpRequest, token: str) -> HttpResponse:
+    """Return a job's output as JSON, from the position in the parameter ``after``."""
+    after = request.GET.get("after")
+    return _serve("output", token, lambda job: JsonResponse(asdict(job.read_output(after))))
+
+
+def _serve(view: str, token: str, respond: Callable[[Any], HttpResponse]) -> HttpResponse:
+    salt = _SALT.format(view=view)
     try:
-        shown = progress_shown(_find(token))
+        is_batch, found_id, seconds = signing.loads(token, salt=salt)
+        signing.loads(token, salt=salt, max_age=seconds)
+        # The handle is lazy, so only what the view needs is read.
+        return respond(Batch(found_id) if is_batch else EnqueuedJob(found_id, "", created=False))
     except signing.SignatureExpired:
         return HttpResponse("This link has expired.", status=410, content_type="text/plain")
     except (signing.BadSignature, JobNotFound) as error:
         raise Http404("There is no such job.") from error
+
+
+def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
     response: HttpResponse
     if request.get_preferred_type(["text/html", "application/json"]) == "application/json":
         response = JsonResponse(asdict(shown))
@@ -111,12 +147,6 @@ def progress(request: HttpRequest, token: str) -> HttpResponse:
             response["Refresh"] = str(REFRESH_EVERY)
     patch_vary_headers(response, ["Accept"])
     return response
-
-
-def _find(token: str) -> EnqueuedJob | Batch:
-    is_batch, found_id, seconds = signing.loads(token, salt=_SALT)
-    signing.loads(token, salt=_SALT, max_age=seconds)
-    return Batch(found_id) if is_batch else get_job(found_id)
 
 
 def _of_job(job: EnqueuedJob) -> ShownProgress:

@@ -55,6 +55,7 @@ _TABLES = (
     "job_cursors",
     "pgjobs_steps",
     "pgjobs_messages",
+    "pgjobs_output",
     "job_hooks",
     "queue_config",
     "tenant_config",

@@ -44,8 +44,12 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 }
 
 #: Producers leave unblocking to workers and maintenance, because it can finish jobs.
+#: They read output only with a grant of their own, like results.
 #: A tenant is moved by the owner of the tables.
-LEFT_OUT: Final = {"admin": {"tenant_moves.py"}, "producer": {"dependents.py", "unblocking.py"}}
+LEFT_OUT: Final = {
+    "admin": {"tenant_moves.py"},
+    "producer": {"dependents.py", "output.py", "unblocking.py"},
+}
 
 #: Privileges that are granted per column. All others are granted per table.
 BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDATE"}}
@@ -125,6 +129,7 @@ PRIVATE: Final = frozenset(
         "outcome_counts.subject",
         # An alert that has not been delivered yet may quote the reason for a pause.
         "pgjobs_alerts.state",
+        "pgjobs_output.text",
         # In a loop, the name of a step has an id.
         *(f"pgjobs_messages.{name}" for name in ("name", "topic", "key")),
         *(f"pgjobs_steps.{name}" for name in ("name", "topics", "message", "error")),

@@ -55,6 +55,7 @@ _RULES: Final = {
     "jobs_active": f"tenant_id = {_TENANT}",
     "jobs_completed": f"tenant_id = {_TENANT}",
     "pgjobs_messages": f"tenant_id = {_TENANT}",
+    "pgjobs_output": f"tenant_id = {_TENANT}",
     "pgjobs_steps": f"tenant_id = {_TENANT}",
     "tenant_config": f"tenant_id = {_TENANT}",
     "tenant_holds": f"tenant_id = {_TENANT}",

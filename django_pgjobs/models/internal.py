@@ -265,3 +265,19 @@ class MaintenanceLeader(InternalModel):
 
     class Meta(InternalModel.Meta):
         db_table = "maintenance_leader"
+
+
+class OutputPiece(InternalModel):
+    pk = models.CompositePrimaryKey("job_id", "claim", "number")
+    job_id = models.BigIntegerField()
+    tenant_id = models.BigIntegerField()
+    claim = models.IntegerField()
+    number = models.IntegerField()
+    step = models.IntegerField()
+    in_step = models.BooleanField()
+    is_closed = models.BooleanField()
+    is_cut = models.BooleanField()
+    text = models.TextField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_output"

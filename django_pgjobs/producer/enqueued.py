@@ -9,28 +9,28 @@ import time
 from asyncio import sleep
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from math import inf
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from uuid import UUID
 
 from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.db import connections
-from django.db.transaction import TransactionManagementError
 
 from ..conf import get_settings
 from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.progress import JobProgress, progress_of
 from ..exceptions import JobNotFound
-from ..parsing import Duration, ParseError, parse_duration, parse_id, short_repr
-from ..shards import ask_for, on_shard_of
+from ..parsing import Duration, ParseError, parse_id, short_repr
+from ..shards import on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.failures import noting_failure
 from ..store.gates.dependencies import BatchProgress, count_batch
+from .following import BaseEnqueuedJob
 from .messages import send_message
 from .mistakes import sync_only
+from .polling import check_may_wait, deadline_after, read_job
 from .privileges import may_read_details
 from .step_states import StepState, read_step_states
 
@@ -80,7 +80,7 @@ class _StateCache:
 
 # Not frozen: that would make each enqueue slower.
 @dataclass(slots=True, unsafe_hash=True)
-class EnqueuedJob(_StateCache):
+class EnqueuedJob(_StateCache, BaseEnqueuedJob):
     """A handle for a job, as an enqueue or ``get_job`` returns it.
 
     The status, progress, result and error are read from the database on first access, and cached
@@ -275,12 +275,8 @@ class EnqueuedJob(_StateCache):
 
     def _poll(self) -> bool:
         self.refresh()
-        if not self.is_finished and not connections[self._read().database].get_autocommit():
-            raise TransactionManagementError(
-                f"Can't wait for job {self.id} inside a transaction: a job only starts once the "
-                "transaction that enqueued it commits. Wait after the commit. In a test, call "
-                "run_jobs() first."
-            )
+        if not self.is_finished:
+            check_may_wait(self.id, self._read().database)
         return self.is_finished
 
 
@@ -340,15 +336,7 @@ class Batch:
 
 
 def _read_state(job_id: int, *, needs_details: bool = False) -> JobState:
-    state = ask_for(job_id, lambda: _find_state(job_id, needs_details=needs_details))
-    if state is None:
-        raise JobNotFound(
-            f"There is no job {job_id}. Either the transaction that enqueued it was rolled back "
-            "or is still open, it finished longer ago than PGJOBS['HISTORY_RETENTION'], or "
-            "row-level security hides it.",
-            job_id=job_id,
-        )
-    return state
+    return read_job(job_id, lambda: _find_state(job_id, needs_details=needs_details))
 
 
 def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
@@ -384,8 +372,7 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
 
 def _pauses(timeout: Duration) -> Iterator[float]:
     """Yield growing pauses, in seconds, until the timeout is over."""
-    seconds = inf if timeout == inf else parse_duration(timeout).total_seconds()
-    deadline = time.monotonic() + seconds
+    deadline = deadline_after(timeout)
     pause = _FIRST_PAUSE
     while (left := deadline - time.monotonic()) > 0:
         yield min(pause, left)

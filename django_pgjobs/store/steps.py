@@ -250,5 +250,5 @@ def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:
 def delete_steps(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Delete the steps and messages of dropped history. See sql/steps/delete_steps.sql."""
+    """Delete the steps, messages and output of old history. See sql/steps/delete_steps.sql."""
     execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from django import template
+from django.core.exceptions import SynchronousOnlyOperation
 
 from ..exceptions import JobNotFound
 from ..producer.enqueued import Batch, EnqueuedJob, get_job
-from ..views import REFRESH_EVERY, progress_shown, progress_url
+from ..producer.output import JobOutput
+from ..views import REFRESH_EVERY, output_url, progress_shown, progress_url
 
 register = template.Library()
 
@@ -34,10 +36,27 @@ def job_progress(
         shown = progress_shown(found)
     except JobNotFound:
         return {}
-    return {
-        "progress": shown,
-        "url": progress_url(found),
-        "refresh_every": REFRESH_EVERY,
-        # Set by Django 6's Content Security Policy context processor.
-        "csp_nonce": context.get("csp_nonce"),
-    }
+    return {"progress": shown, "url": progress_url(found), **_for_scripts(context)}
+
+
+@register.inclusion_tag("pgjobs/output.html", takes_context=True)
+def job_output(context: template.Context, job: EnqueuedJob | int | str | None) -> dict[str, Any]:
+    """Render a job's output as text that grows while the job runs: ``{% job_output job %}``.
+
+    As with ``job_progress``, nothing is rendered for None or a job that no longer exists.
+    """
+    if job is None:
+        return {}
+    try:
+        output = get_job(job if isinstance(job, int | str) else job.id).read_output()
+    except JobNotFound:
+        return {}
+    except SynchronousOnlyOperation:
+        # An async view renders in the event loop. The script then loads all of the text.
+        output = JobOutput("", "", is_restart=False, is_cut=False, is_finished=False)
+    return {"output": output, "url": output_url(job), **_for_scripts(context)}
+
+
+def _for_scripts(context: template.Context) -> dict[str, Any]:
+    # The nonce is set by Django 6's Content Security Policy context processor.
+    return {"refresh_every": REFRESH_EVERY, "csp_nonce": context.get("csp_nonce")}

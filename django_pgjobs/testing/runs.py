@@ -21,6 +21,7 @@ from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..parsing.errors import shorten
+from ..producer.enqueued import get_job
 from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending
@@ -67,6 +68,11 @@ class JobRun:
     def result(self) -> Any:
         """The handler's return value, as it was stored."""
         return decode_stored(getattr(self.job, "result", None))
+
+    @property
+    def output(self) -> str:
+        """The job's current output, from ``context.write()``."""
+        return get_job(self.id).read_output().text
 
 
 class _HelperCalls:

@@ -39,6 +39,7 @@ from ..store.maintenance.upkeep import end_pauses, expire_jobs, read_clock, reap
 from ..worker.attempts import Attempt
 from ..worker.claim.queue_order import QueueOrder
 from ..worker.feed import Feed
+from ..worker.finish.output import OutputWriter
 from ..worker.options import WorkerOptions
 from ..worker.pools.factory import new_async_execution, new_execution
 from ..worker.pools.pool import PoolGroup
@@ -61,6 +62,15 @@ _ALL: Final = 1_000_000
 _INSTANT: Final = timedelta(microseconds=1)
 
 
+class _InlineWriter(OutputWriter):
+    """Stores output in the handler's thread, because there is no other."""
+
+    def flush(self) -> bool:
+        """Store the queued text."""
+        self.save()
+        return True
+
+
 class _InlineFeed(Feed):
     """A feed whose parts all use the caller's connection."""
 
@@ -71,6 +81,10 @@ class _InlineFeed(Feed):
 
     def _new_order(self, registry: Registry) -> QueueOrder:
         return _QueuesWithJobs()
+
+    def _new_sink(self) -> OutputWriter:
+        self.finisher.output = _InlineWriter(self.session, self._worker.id, wake=lambda: None)
+        return self.finisher.output
 
     def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
         return self.session
@@ -182,6 +196,7 @@ class InlineWorker(Worker):
 
     def abandon(self, attempt: Attempt) -> None:
         """Drop an attempt and its chunk as a crashed worker would, and expire their leases."""
+        self._feed.finisher.output.save()
         self._feed.in_flight.remove(attempt.together)
         ids = [one.job.id for one in attempt.together]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)

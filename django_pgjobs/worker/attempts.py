@@ -15,6 +15,7 @@ from django.dispatch import Signal
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
+from ..definitions.attempts.output import OutputSink
 from ..definitions.definition import JobDefinition
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
@@ -172,6 +173,7 @@ def context_of(
     stopping: threading.Event,
     *,
     is_chunked: bool = False,
+    sink: OutputSink | None = None,
 ) -> JobContext:
     """Return the context that the job's handler receives."""
     kind = ChunkedJob if is_chunked else JobContext
@@ -192,6 +194,7 @@ def context_of(
         _breaker=job.breaker,
         _meta=job.meta,
         _stopping=stopping,
+        _sink=sink,
     )
 
 

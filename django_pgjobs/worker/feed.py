@@ -18,6 +18,7 @@ from random import Random
 from typing import Final
 
 from ..conf import PgJobsSettings
+from ..definitions.attempts.output import OutputSink
 from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
 from ..store.connections.sessions import Session, SessionOptions
@@ -104,6 +105,7 @@ class Feed:
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
         self.finisher = self._new_finisher()
+        self._sink = self._new_sink()
         self.admission = self._new_admission(registry)
         self.claimer = self._new_claimer()
         self._listener = self._new_listener()
@@ -157,6 +159,9 @@ class Feed:
             measurements=self._measurements,
             unblocker=self.unblocker,
         )
+
+    def _new_sink(self) -> OutputSink:
+        return self.finisher.output
 
     def _new_heartbeat(self) -> Heartbeat:
         settings = self._settings
@@ -299,7 +304,13 @@ class Feed:
         return [
             Attempt(
                 job,
-                context_of(job, worker.id, worker.stopping, is_chunked=job.job_name in chunked),
+                context_of(
+                    job,
+                    worker.id,
+                    worker.stopping,
+                    is_chunked=job.job_name in chunked,
+                    sink=self._sink,
+                ),
                 pools[job.job_name, job.losses],
                 record,
             )

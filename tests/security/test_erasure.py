@@ -43,6 +43,7 @@ ERASED = {
     "pgjobs_gate_changes.gate",
     "pgjobs_job_pauses.pause_reason",
     *(f"pgjobs_messages.{name}" for name in ("name", "payload", "topic", "key")),
+    "pgjobs_output.text",
     *(f"pgjobs_steps.{name}" for name in ("name", "result", "error", "topics", "message")),
     "pgjobs_reservations.costs",
     "pgjobs_reservations.waits_for",

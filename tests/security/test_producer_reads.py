@@ -10,8 +10,10 @@ from django.db import ProgrammingError, connection, transaction
 from django_pgjobs import get_job
 from django_pgjobs.models import JobAttempt
 from django_pgjobs.producer import privileges
+from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_shown
 from tests import factories
+from tests.output.jobs import says
 from tests.security.test_roles import create_role
 
 pytestmark = pytest.mark.django_db
@@ -22,6 +24,10 @@ GRANT SELECT (progress, generation) ON jobs_active TO shop_web;
 GRANT SELECT (result, error_class, error_message) ON jobs_completed TO shop_web;
 GRANT SELECT (fence_token, job_id, generation, claim, error_class, error_message)
     ON job_attempts TO shop_web;
+"""
+OUTPUT = """
+GRANT SELECT ON pgjobs_output, pgjobs_steps TO shop_web;
+GRANT SELECT (claims) ON jobs_completed TO shop_web;
 """
 
 
@@ -60,3 +66,16 @@ def test_the_grants_for_details_do_not_reveal_arguments(become_producer):
     assert progress_shown(get_job(running.id))
     with pytest.raises(ProgrammingError), transaction.atomic():
         running.refresh_from_db(fields=["payload"])
+
+
+def test_it_reads_output_only_with_further_grants(become_producer):
+    job = says.using(tenant=7).enqueue(words=["secret"])
+    run_jobs()
+
+    with transaction.atomic():
+        become_producer()
+        with pytest.raises(ProgrammingError, match="permission"):
+            job.read_output()
+    become_producer(OUTPUT)
+
+    assert job.read_output().text == "secret"

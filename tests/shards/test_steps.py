@@ -27,6 +27,7 @@ pytestmark = pytest.mark.usefixtures("shards")
 def flow(declare):
     @declare
     def flow(context: JobContext) -> list:
+        context.write(context.database)
         first = context.step("first", lambda: context.database, atomic=True)
         child = context.step("child", lambda: where.using(tenant=ABROAD).enqueue().id)
         values = [context.receive(name).value for name in ("late", "early")]
@@ -51,6 +52,7 @@ def test_a_suspended_job_moves_with_its_steps_and_messages(flow, settings):
     run_jobs()
 
     assert job.result == ["eu", 2, 1, "eu", "home"]
+    assert job.read_output().text == "eu"
     assert not JobStep.objects.using("eu").exists()
     assert not JobMessage.objects.using("eu").exists()
 

@@ -19,6 +19,7 @@ def _run(context: JobContext) -> list:
 
 @job(max_attempts=1)
 def in_thread(context: JobContext) -> list:
+    context.write("text")
     return _run(context)
 
 

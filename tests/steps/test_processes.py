@@ -81,5 +81,6 @@ def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):  # 
 
         producer.execute("SET app.tenant_id = '7'")
         assert insert_message(producer, insert_job(superuser, flows.in_thread), "a", "1") is None
-        for table in ("pgjobs_steps", "pgjobs_messages"):
+        for table in ("pgjobs_steps", "pgjobs_messages", "pgjobs_output"):
+            assert superuser.execute(f"SELECT job_id FROM {table}").fetchall()
             assert reader.execute(f"SELECT job_id FROM {table}").fetchall() == []

@@ -21,6 +21,7 @@ from django_pgjobs.exceptions import (
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.operations import Person
 from django_pgjobs.store.maintenance.partitions import create_partition
@@ -43,6 +44,7 @@ def flow(declare, calls):
     def flow(**options):
         @declare(name="tests.flow", **options)
         def handler(context: JobContext, number: int = 0) -> list:
+            context.write("text")
             first = context.step("first", lambda: calls.append("first") or SECRET)
             answer = context.receive("answer", timeout="1 day")
             context.step("last", lambda: calls.append("last"))
@@ -151,7 +153,7 @@ def test_steps_are_deleted_with_the_history_of_their_job(connection, flow):
     Partitioner(days_ahead=0, retention=timedelta(days=1)).run_once(connection, batch_size=10)
     operations.purge(purged)
 
-    for model in (JobStep, JobMessage):
+    for model in (JobStep, JobMessage, OutputPiece):
         assert set(model.objects.values_list("job_id", flat=True)) == {kept.id}
 
 

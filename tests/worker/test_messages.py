@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Ending, Recorded, Success
-from django_pgjobs.worker.pools.child import Done, Ready, decode, encode
+from django_pgjobs.worker.pools.messages import Done, Ready, decode, encode
 
 JOB = ClaimedJob(
     id=7,

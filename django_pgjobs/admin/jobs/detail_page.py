@@ -29,6 +29,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
+from ...producer.output import Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only
@@ -133,6 +134,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         listed = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
         newest = list(history[:ATTEMPTS_SHOWN]) if listed.previous else listed
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
+        output = output_of([(job, Position())])[0] if shows and job.claims else None
         wait = find_wait(job)
         steps = read_timeline(request, job)
     attempts = newest[::-1]
@@ -176,6 +178,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         acts=list(actions_for_job(job, request, is_suspended=wait is not None)),
         wait=wait,
         steps=steps,
+        output=output,
         send_url=send_url(request, job, wait),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",

@@ -31,6 +31,7 @@ from ...models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from ...models.steps import VALUE_COLUMNS, JobCursor, JobMessage, JobStep
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
+from ...store.output import search_output
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within
 from .spellings import Spellings, spell_uuids
@@ -145,6 +146,8 @@ class Search:
                             found.add(row.pk)
                 if self.texts and model is not CronSchedule:
                     found.update(self._find_encrypted_steps(rows))
+                    ids = rows.values_list("pk", flat=True)
+                    found.update(search_output(get_connection(), ids, self.texts))
         return sorted(found)
 
     def _conditions(self, model: type[Any]) -> Q:

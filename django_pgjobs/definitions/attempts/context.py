@@ -26,8 +26,10 @@ from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
+from .output import START, Output, OutputSink
 from .persistence import outlast_outage
-from .progress import Progress
+from .progress import Progress, text_of
+from .timeouts import uninterruptible
 from .uids import uid_of
 
 
@@ -91,6 +93,8 @@ class JobContext(BaseJobContext):
     # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
+    _sink: OutputSink | None = field(default=None, repr=False)
+    _output: Output | None = field(default=None, repr=False)
     _final_error: BaseException | None = field(default=None, repr=False)
     _journal: Journal | None = field(default=None, repr=False)
     if not TYPE_CHECKING:
@@ -127,6 +131,20 @@ class JobContext(BaseJobContext):
         if self._progress is None:
             self._progress = Progress()
         self._progress.update(current, total, message)
+
+    def write(self, text: str) -> None:
+        """Append text to the job's live output. It never blocks, so async code can call it too.
+
+        Text beyond 1,000,000 characters is dropped. A retry starts the output over, but a workflow
+        keeps the text up to its last finished step.
+
+        Raises:
+            TypeError: The text is not a string.
+        """
+        text = text if type(text) is str else text_of(text, "Output")
+        section = START if self._journal is None else self._journal.section
+        if section and (output := self._output or open_output(self)):
+            output.write(section, text)
 
     @property
     def uid(self) -> str:
@@ -260,6 +278,19 @@ def tell_to_stop(context: JobContext, reason: StopReason) -> None:
 def reported_progress(context: JobContext) -> Progress | None:
     """Return the progress that the handler has reported."""
     return context._progress
+
+
+_opening: Final = threading.Lock()
+
+
+@uninterruptible
+def open_output(context: JobContext) -> Output | None:
+    """Return the attempt's output, or None if it has no worker to store it."""
+    with _opening:
+        if context._output is None and context._sink is not None:
+            key = context.id, context._fence_token
+            context._output = Output(context._sink, key, context.claims)
+    return context._output
 
 
 def claimed_meta(context: JobContext) -> dict[str, Any]:

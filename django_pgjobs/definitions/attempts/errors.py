@@ -143,10 +143,13 @@ def _hash(text: str) -> str:
 
 def storable(text: str, limit: int) -> str:
     """Escape NUL and lone surrogates in ``text``, and shorten it to ``limit`` characters."""
-    text = _shortened(text, limit)
-    escaped = text.encode("utf-8", "backslashreplace").decode().replace("\x00", "\\x00")
-    # Escaping may have made it longer.
-    return _shortened(escaped, limit)
+    # Twice, because escaping may make it longer.
+    return _shortened(escaped(_shortened(text, limit)), limit)
+
+
+def escaped(text: str) -> str:
+    """Escape NUL and lone surrogates, which PostgreSQL can't store."""
+    return text.encode("utf-8", "backslashreplace").decode().replace("\x00", "\\x00")
 
 
 def _shortened(text: str, limit: int) -> str:

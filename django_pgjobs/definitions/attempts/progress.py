@@ -81,7 +81,7 @@ class Progress:
         """
         current = _number(current)
         total = None if total is None else _number(total)
-        message = message if type(message) is str else _text(message)
+        message = message if type(message) is str else text_of(message, "A progress message")
         if current != self._latest[0]:
             self._moved_at = monotonic()
         self._latest = (current, total, message)
@@ -112,9 +112,9 @@ def _number(value: Any) -> float:
     return number
 
 
-def _text(value: object) -> str:
-    # Now, because the heartbeat's thread doesn't have the job's language.
+def text_of(value: object, subject: str) -> str:
+    """Evaluate lazy text now, because the worker's threads don't have the job's language."""
     text = plain_label(value)
     if not isinstance(text, str):
-        raise TypeError(f"A progress message must be a string, not {short_repr(value)}.")
+        raise TypeError(f"{subject} must be a string, not {short_repr(value)}.")
     return text

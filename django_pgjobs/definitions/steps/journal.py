@@ -30,11 +30,12 @@ from ...exceptions import JobTimeout, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Suspended, suspension_in
 from ...store.steps import Step
 from ..attempts.errors import chain_of
+from ..attempts.output import Section
 from ..attempts.timeouts import has_timed_out
 from . import branches
 from .branches import Branches, Deferred
 from .failures import rebuild
-from .records import Records
+from .records import Records, enclosing_step
 from .values import FAILED, name_problem
 
 if TYPE_CHECKING:
@@ -51,9 +52,6 @@ _TIME_MARGIN: Final = 1.5
 
 #: These halt the attempt even if the handler tries the same step again.
 _PERMANENT: Final = (StepError, Suspended)
-
-#: The name of the step whose function is running.
-_enclosing: Final = ContextVar[str | None]("pgjobs_step", default=None)
 
 _may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
 
@@ -79,7 +77,6 @@ class Journal(Records):
         self._last_step = last_step
         self.has_reached_last_step = False
         self._used: set[str] = set()
-        self._running: set[str] = set()
         self._longest = timedelta(0)
         self._failures: dict[str, _Failure] = {}
         # The exception that halts the attempt, and the name of the step that raised it.
@@ -89,11 +86,6 @@ class Journal(Records):
         # The stored steps that the handler has yet to get, in the order in which they finished.
         self._past: dict[str, int] = {}
         self._sequence = itertools.count()
-
-    @property
-    def is_in_step(self) -> bool:
-        """Whether a step has begun and is not recorded yet. Any thread may ask."""
-        return bool(self._running)
 
     def call(self, name: str, function: Callable[[], T]) -> T:
         """Run a step or a wait for the handler."""
@@ -143,14 +135,15 @@ class Journal(Records):
     @contextmanager
     def running(self, step: Step) -> Iterator[None]:
         """Mark the block that calls a step's function and records it."""
-        token, started = _enclosing.set(step.name), time.perf_counter()
-        self._running.add(step.name)
+        token, started = enclosing_step.set(step.name), time.perf_counter()
+        self._running[step.name] = step.position
+        self._sync_step = None if self._branches else step.name
         try:
             yield
         finally:
-            self._running.discard(step.name)
+            self._running.pop(step.name, None)
             self._longest = max(self._longest, timedelta(seconds=time.perf_counter() - started))
-            _enclosing.reset(token)
+            enclosing_step.reset(token)
 
     def fail(self, step: Step, error: BaseException, *, is_final: bool) -> NoReturn:
         """Raise the failure of a step, which the handler may go past."""
@@ -249,12 +242,19 @@ class Journal(Records):
             failures = self._failures_with(error)
             for one in failures:
                 one.has_reached_handler = True
-                self._past.pop(one.step.name, None)
+                self._pass(one.step)
             # A timeout is final by itself.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = error, name
+            if isinstance(error, Suspended):
+                # What a finally block writes now, it writes again when the job really ends.
+                self._passed = None
             raise
-        self._past.pop(self._stored_name(name), None)
+        self._pass(self._steps[self._stored_name(name)])
+
+    def _pass(self, step: Step) -> None:
+        self._past.pop(step.name, None)
+        self._passed = Section(step.position)
 
     def _failures_with(self, error: object) -> list[_Failure]:
         return [one for one in list(self._failures.values()) if one.error is error]
@@ -313,7 +313,7 @@ class Journal(Records):
         self.check_not_suspended()
         if problem := name_problem(name):
             raise StepError(problem)
-        if (outer := _enclosing.get()) is not None:
+        if (outer := enclosing_step.get()) is not None:
             raise StepError(
                 f"Step {name!r} is inside step {outer!r}, which later attempts skip. Call it from "
                 "the handler instead."

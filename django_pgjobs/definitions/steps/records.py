@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import nullcontext
+from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -20,6 +21,7 @@ from ...store.handlers import begin_record, unless_changed
 from ...store.outages import is_unavailable
 from ...store.steps import Step, is_breaker_open, read_steps, reset_attempts, save_step
 from ..arguments.payloads import encode
+from ..attempts.output import START, Section
 from ..attempts.persistence import outlast_outage
 from ..attempts.transactions import HandlerTransaction
 from .failures import MAX_DETAIL_BYTES, describe
@@ -36,6 +38,9 @@ _PAUSE: Final = 0.01
 
 #: Failures get details until the steps take this much, which leaves the rest for results.
 _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
+
+#: The name of the step whose function is running.
+enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
 
 
 class Records:
@@ -57,6 +62,24 @@ class Records:
         self._last_position = self._size = self._unfinished = 0
         self._cancel_requested = self._has_partial_failure = False
         self._suspension: Suspended | None = None
+        # The positions of the steps that have begun and are not recorded yet.
+        self._running: dict[str, int] = {}
+        self._sync_step: str | None = None
+        # The section after the last step whose result or error the handler has got.
+        self._passed: Section | None = START
+
+    @property
+    def is_in_step(self) -> bool:
+        """Whether a step has begun and is not recorded yet. Any thread may ask."""
+        return bool(self._running)
+
+    @property
+    def section(self) -> Section | None:
+        """The section of the output that the caller writes to, or None to drop its text."""
+        # A thread that a step starts doesn't inherit its variables.
+        name = enclosing_step.get() or self._sync_step
+        position = self._running.get(name or "")
+        return self._passed if position is None else Section(position, in_step=True)
 
     @property
     def connection(self) -> BaseDatabaseWrapper:
@@ -136,6 +159,8 @@ class Records:
 
     def suspend(self, name: str, delay: timedelta) -> NoReturn:
         """End the attempt, to continue after ``delay`` at the latest."""
+        if output := self.context._output:
+            output.close_sections()
         # Of concurrent waits, the one that ends first decides.
         suspension = self._suspension = self._suspension or Suspended(name, delay)
         suspension.delay = min(suspension.delay, delay)
@@ -167,6 +192,10 @@ class Records:
     def _save(self, step: Step, started: float | None) -> None:
         connection = self.connection
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
+        if step.result is not None and (output := self.context._output):
+            # A recorded step doesn't run again, so its text must survive a crash too.
+            output.close_sections(but_after=step.position)
+            output.flush()
         # After a failure, the step and the reset of the attempts must survive a crash together.
         needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
         with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():

@@ -1,4 +1,4 @@
--- purge_jobs: delete jobs that are not running, with their attempts, steps and messages.
+-- purge_jobs: delete jobs that are not running, with their attempts, steps, messages and output.
 --
 -- ids     bigint[]
 -- since   timestamptz  these three are from read_lifetimes
@@ -71,6 +71,7 @@ gone_finished AS (
 ),
 gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged)) AND @is_in_lifetimes(job_attempts.finished_at)),
 gone_steps AS (@delete_for_jobs(pgjobs_steps, ARRAY(SELECT purged.id FROM purged))),
+gone_output AS (@delete_for_jobs(pgjobs_output, ARRAY(SELECT purged.id FROM purged))),
 gone_messages AS (@delete_for_jobs(pgjobs_messages, ARRAY(SELECT purged.id FROM purged))),
 gone_dependencies AS (@delete_for_jobs(job_dependencies, ARRAY(SELECT purged.id FROM purged))),
 batches AS MATERIALIZED (

@@ -4,6 +4,7 @@
 -- keys       text[]  of job_keys
 -- steps      text[]  of pgjobs_steps
 -- messages   text[]  of pgjobs_messages
+-- output     text[]  of pgjobs_output
 -- schedules  text[]  of cron_schedules
 -- runs       text[]  of cron_runs
 -- quotas     text[]  of enqueue_quotas
@@ -57,6 +58,7 @@ keys AS (
 ),
 steps AS (@put_rows(pgjobs_steps, %(steps)s::text[])),
 messages AS (@put_rows(pgjobs_messages, %(messages)s::text[])),
+output AS (@put_rows(pgjobs_output, %(output)s::text[])),
 -- A deploy may already have created the schedule here. It stays paused if either is, and repeats no run.
 schedules AS (
     INSERT INTO cron_schedules AS here

@@ -13,12 +13,14 @@ WITH places AS (@take_rows(job_places, gone.job_id IN (SELECT unnest(%(ids)s::bi
 keys AS (@take_rows(job_keys, gone.tenant_id = %(tenant_id)s::bigint AND gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
 steps AS (@take_rows(pgjobs_steps, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
 messages AS (@take_rows(pgjobs_messages, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
+output AS (@take_rows(pgjobs_output, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
 schedules AS (@take_rows(cron_schedules, gone.id = ANY (%(schedule_ids)s::bigint[]))),
 runs AS (@take_rows(cron_runs, gone.schedule_id = ANY (%(schedule_ids)s::bigint[])))
 SELECT ARRAY(TABLE places) AS places,
     ARRAY(TABLE keys) AS keys,
     ARRAY(TABLE steps) AS steps,
     ARRAY(TABLE messages) AS messages,
+    ARRAY(TABLE output) AS output,
     ARRAY(TABLE schedules) AS schedules,
     ARRAY(TABLE runs) AS runs,
     ARRAY(

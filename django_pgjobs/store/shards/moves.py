@@ -45,6 +45,7 @@ class RelatedRows:
     keys: list[str]
     steps: list[str]
     messages: list[str]
+    output: list[str]
     schedules: list[str]
     runs: list[str]
     quotas: list[str]

@@ -45,6 +45,7 @@ from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
+from .output import OutputWriter
 from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -76,6 +77,7 @@ class Finisher(ServiceThread):
 
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
+        output: Takes the text of handlers, which this thread stores before their outcomes.
     """
 
     def __init__(
@@ -105,8 +107,9 @@ class Finisher(ServiceThread):
         self._measurements = measurements
         self._unblocker = unblocker
         self._reports = ReportThread(close_connections)
-        # None marks the end: see stop().
-        self._submitted: SimpleQueue[Ended | None] = SimpleQueue()
+        # None marks the end: see stop(). An empty tuple only wakes the thread.
+        self._submitted: SimpleQueue[Ended | tuple[()] | None] = SimpleQueue()
+        self.output = OutputWriter(session, worker_id, wake=partial(self._submitted.put, ()))
         self._batches: deque[Sequence[Ended]] = deque()
         self._locked: list[Ended] = []
         self._retry_locked_at = 0.0
@@ -154,11 +157,19 @@ class Finisher(ServiceThread):
                 return
             self._batches.extend(parts_of(self._gather()))
             self._batches.extend(parts_of(self._take_unlocked()))
+        self._save_output()
         while self._batches:
             self._note_progress()
             with self._session.lock:
                 self._check_reserved()
                 self._write_first()
+
+    def _save_output(self) -> None:
+        if (due_in := self.output.due_in()) is None:
+            return
+        if not due_in or any(one.context._output for batch in self._batches for one, _ in batch):
+            self._note_progress()
+            self.output.save()
 
     def _check_reserved(self) -> None:
         """Before the first outcome, drop the connection if it has broken since the start."""
@@ -202,13 +213,17 @@ class Finisher(ServiceThread):
         self._unblocker.announce(self._session.connection, queues)
 
     def _gather(self) -> list[Ended]:
-        """Wait for an outcome, and return it with any others that are already queued."""
+        """Wait for an outcome or until output is due, and return the queued outcomes."""
         self._note_waiting()
         batch: list[Ended] = []
+        timeout = self.output.due_in()
+        if timeout is None and self._locked:
+            timeout = RETRY_LOCKED_EVERY
         with suppress(Empty):
-            item = self._submitted.get(timeout=RETRY_LOCKED_EVERY if self._locked else None)
+            item = self._submitted.get(timeout=timeout)
             while item is not None:
-                batch.append(item)
+                if item:
+                    batch.append(item)
                 if len(batch) >= BATCH:
                     return batch
                 item = self._submitted.get_nowait()

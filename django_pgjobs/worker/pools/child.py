@@ -1,33 +1,21 @@
-"""The code that runs in a child process of the process pool, and the messages it exchanges.
+"""The code that runs in a child process of the process pool.
 
-A child runs one job at a time, in its main thread. Messages are JSON, never pickles.
-
-::
-
-    worker   -> process   a ClaimedJob, and after a failure the EndedJob to report
-    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, Shielded or
-                          Snapshot, and Done; Ready again after a report
-
-A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
-job". End of file on that pipe means that the worker has died.
+A child runs one job at a time, in its main thread. See messages.py for the protocol.
 """
 
 from __future__ import annotations
 
 import _thread
 import ctypes
-import dataclasses
 import faulthandler
-import json
 import os
 import signal
 import sys
 import threading
-from datetime import timedelta
 from multiprocessing.connection import Connection
 from time import sleep
 from types import FrameType
-from typing import Any, Final, get_args
+from typing import Any, Final
 
 from ...conf import PgJobsSettings, get_settings
 from ...definitions.attempts.context import (
@@ -38,10 +26,9 @@ from ...definitions.attempts.context import (
 )
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
-from ...states import Outcome
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId, read_statements
-from ...store.finish import AttemptOutcome, EndedJob, Ending
+from ...store.finish import EndedJob
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..extensions import find_extension
@@ -56,106 +43,37 @@ from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
 from ..run.sharing import share_nothing
 from ..run.slots import repair_slot, return_connections
-from ..run.snapshots import Snapshot, take_snapshot
+from ..run.snapshots import take_snapshot
 from ..startup import run_in_project
 from ..watchdog import resident_bytes, stack_of_thread
-
-#: Commands from the worker.
-STOPPING: Final = b"stopping"
-CANCEL: Final = b"cancel "
-END_LEFTOVERS: Final = b"end leftovers "
-INSPECT: Final = b"inspect"
-FORCE_STOP: Final = b"force stop"
+from .messages import (
+    CANCEL,
+    END_LEFTOVERS,
+    FORCE_STOP,
+    INSPECT,
+    STOPPING,
+    STORED,
+    Done,
+    Message,
+    ProgressMessage,
+    Ready,
+    Shielded,
+    TimeLimits,
+    decode,
+    encode,
+)
+from .output_relay import OutputRelay
 
 #: Makes the process write its stack. Unlike SIGUSR1, it is harmless if a handler resets it.
 DUMP_SIGNAL: Final = getattr(signal, "SIGURG", signal.SIGTERM)
 
 _PR_SET_PDEATHSIG: Final = 1
 
-#: Seconds between checks for new progress from the handler.
+#: Seconds between checks for new progress from the handler, and for more output.
 _REPORT_EVERY: Final = 0.2
+_RELAY_EVERY: Final = 0.05
 
 _dying: Final = threading.Event()
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Ready:
-    """The process has loaded the project and is waiting for its first job."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Done:
-    """An attempt has finished.
-
-    Attributes:
-        seconds: The handler's run time, or None if the job was requeued right away.
-        memory: The resident size of the process, in bytes.
-        is_out_of_memory: The handler raised MemoryError.
-        has_leftovers: The attempt ended early, and left what only the end of the process can stop.
-    """
-
-    outcome: AttemptOutcome
-    seconds: float | None
-    memory: int
-    is_out_of_memory: bool
-    has_leftovers: bool = False
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class ProgressMessage:
-    """Progress that a handler has reported."""
-
-    current: float
-    total: float | None
-    message: str
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class TimeLimits:
-    """The time limits of the running job, in seconds from now. See ``extensions.LimitTime``."""
-
-    soft: float | None
-    hard: float | None
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Shielded:
-    """The handler of a cancelled job has work to record first. Repeated until it has."""
-
-
-Message = ClaimedJob | EndedJob | Ready | Shielded | TimeLimits | ProgressMessage | Snapshot | Done
-
-_CLASSES: Final[dict[str, type[Any]]] = {
-    cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
-}
-
-
-def encode(message: Message) -> bytes:
-    """Serialize a message as JSON."""
-    return json.dumps(message, default=_encode).encode()
-
-
-def decode(text: bytes) -> Any:
-    """Deserialize a message from JSON."""
-    return json.loads(text, object_hook=_decode)
-
-
-def _encode(value: Any) -> dict[str, Any]:
-    if isinstance(value, timedelta):
-        return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
-    values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    return {"$": type(value).__name__, **values}
-
-
-def _decode(values: dict[str, Any]) -> Any:
-    kind = values.pop("$")
-    if kind == "timedelta":
-        return timedelta(microseconds=values["microseconds"])
-    if kind == Ending.__name__:
-        values["outcome"] = Outcome(values["outcome"])
-    if kind == ClaimedJob.__name__:
-        values["gates"] = tuple(values["gates"])
-    return _CLASSES[kind](**values)
 
 
 def main(  # noqa: PLR0917 - start_interpreter() passes arguments by position
@@ -204,6 +122,7 @@ class Child:
         self._crash_stack = crash_stack
         self._stopping = threading.Event()
         self._attempt: Attempt | None = None
+        self._relay = OutputRelay(self._send)
         self._sending = threading.Lock()
         self._last_stop: dict[int, StopReason] = {}
 
@@ -249,6 +168,7 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
+            self._relay.send_queued(is_last=True)
             repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
             outcome, memory = attempt.outcome or released(attempt), resident_bytes()
@@ -265,7 +185,9 @@ class Child:
     def _report_progress(self) -> None:
         sent: tuple[Attempt | None, ProgressMessage | None] = None, None
         while True:
-            sleep(_REPORT_EVERY)
+            is_writing = (attempt := self._attempt) and attempt.context._output
+            sleep(_RELAY_EVERY if is_writing else _REPORT_EVERY)
+            self._relay.send_queued()
             attempt = self._attempt
             message = _progress_of(attempt) if attempt is not None else None
             with self._sending:
@@ -295,7 +217,10 @@ class Child:
         return self._receive()
 
     def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
-        context = context_of(job, self._worker_id, self._stopping, is_chunked=is_chunked)
+        self._relay = OutputRelay(self._send)
+        context = context_of(
+            job, self._worker_id, self._stopping, is_chunked=is_chunked, sink=self._relay
+        )
         self._attempt = attempt = Attempt(job, context, PROCESSES)
         # The cancel command may have arrived before the job.
         if reason := self._last_stop.get(job.fence_token):
@@ -309,18 +234,23 @@ class Child:
             except (EOFError, OSError):
                 # The worker has died. Its jobs will be retried elsewhere.
                 os._exit(1)
-            if command == STOPPING:
-                self._stopping.set()
-            elif command == INSPECT:
-                self._send_snapshot()
-            elif command == FORCE_STOP:
-                self._force_stop()
-            elif command.startswith(END_LEFTOVERS):
-                job_id, token = map(int, command.removeprefix(END_LEFTOVERS).split())
-                end_leftovers(JobContext(id=job_id, name="", _fence_token=token))
-            elif command.startswith(CANCEL):
-                token, reason = map(int, command.removeprefix(CANCEL).split())
-                self._cancel(token, StopReason(reason))
+            self._obey(command)
+
+    def _obey(self, command: bytes) -> None:
+        if command == STOPPING:
+            self._stopping.set()
+        elif command == INSPECT:
+            self._send_snapshot()
+        elif command == FORCE_STOP:
+            self._force_stop()
+        elif command.startswith(END_LEFTOVERS):
+            job_id, token = map(int, command.removeprefix(END_LEFTOVERS).split())
+            end_leftovers(JobContext(id=job_id, name="", _fence_token=token))
+        elif command.startswith(STORED):
+            self._relay.confirm(int(command.removeprefix(STORED)))
+        elif command.startswith(CANCEL):
+            token, reason = map(int, command.removeprefix(CANCEL).split())
+            self._cancel(token, StopReason(reason))
 
     def _cancel(self, token: int, reason: StopReason) -> None:
         self._last_stop = {token: reason}

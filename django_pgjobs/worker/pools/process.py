@@ -34,14 +34,16 @@ from ..parent_databases import send_databases
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
 from ..startup import child_environment
-from .child import (
+from .child import DUMP_SIGNAL
+from .messages import (
     CANCEL,
-    DUMP_SIGNAL,
     END_LEFTOVERS,
     FORCE_STOP,
     INSPECT,
     STOPPING,
+    STORED,
     Done,
+    OutputMessage,
     ProgressMessage,
     Ready,
     Shielded,
@@ -172,7 +174,9 @@ class PoolProcess:
         self.is_ready = isinstance(message, Ready)
 
     def run(
-        self, job: ClaimedJob, on_message: Callable[[ProgressMessage | TimeLimits], None]
+        self,
+        job: ClaimedJob,
+        on_message: Callable[[ProgressMessage | OutputMessage | TimeLimits], None],
     ) -> Done:
         """Send a job to the process and wait for its outcome, passing on what it reports.
 
@@ -207,6 +211,10 @@ class PoolProcess:
     def cancel(self, job: JobContext) -> None:
         """Tell the process that a job should stop, and why."""
         self._command(CANCEL + f"{job._fence_token} {job._stop_reason}".encode())
+
+    def confirm_output(self, flush: int) -> None:
+        """Tell the process that the output that it waits for is stored."""
+        self._command(STORED + str(flush).encode())
 
     def end_leftovers(self, job: JobContext) -> None:
         """Tell the process to end what an earlier attempt has started."""

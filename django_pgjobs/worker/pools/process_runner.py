@@ -16,7 +16,8 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ...definitions.attempts.context import start_timeouts
+from ...definitions.attempts.context import open_output, start_timeouts
+from ...definitions.attempts.output import Section
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, ProcessDied
 from ...states import FAILURES
@@ -29,7 +30,7 @@ from ..run.ends import decide
 from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot
 from ..watchdog import run_aside
-from .child import Done, ProgressMessage, TimeLimits
+from .messages import Done, OutputMessage, ProgressMessage, TimeLimits
 from .process import Killed, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
@@ -277,7 +278,12 @@ class ProcessRunner:
             self._stored = Future()
             attempt.report = partial(_pass_on, self._stored, report)
 
-    def _note(self, attempt: Attempt, message: ProgressMessage | TimeLimits) -> None:
+    def _note(
+        self, attempt: Attempt, message: ProgressMessage | OutputMessage | TimeLimits
+    ) -> None:
+        if isinstance(message, OutputMessage):
+            self._store_output(attempt, message)
+            return
         if isinstance(message, ProgressMessage):
             attempt.context.progress(message.current, message.total, message.message)
             return
@@ -285,6 +291,13 @@ class ProcessRunner:
             self._alarms.append(self._after(message.soft, lambda: self._signal(attempt)))
         if message.hard:
             self._alarms.append(self._after(message.hard, lambda: self._kill_at_limit(attempt)))
+
+    def _store_output(self, attempt: Attempt, message: OutputMessage) -> None:
+        if (output := open_output(attempt.context)) and (process := self._process):
+            for section, text in message.writes:
+                output.write(Section(*section), text)
+            if message.flush is not None and output.flush():
+                process.confirm_output(message.flush)
 
     def _signal(self, attempt: Attempt) -> None:
         with self._lock:

@@ -7,7 +7,8 @@ recorded success with ``cancel_unrecorded`` (worker/finish/heartbeat.py).
 
 Above READ COMMITTED, a transaction can't delete a row that has changed since its snapshot, and
 every heartbeat changes the job's row. The transaction then commits a *receipt* instead. A job with
-a receipt can only be completed: by the finisher, or by the reaper if the worker dies first.
+a receipt can only be completed: by the finisher, or by the reaper if the worker dies first. A
+job whose output could not be stored in time also commits a receipt, so the finisher stores both.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from django.db import IntegrityError, OperationalError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import CheckViolation, SerializationFailure
 
+from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.transactions import HandlerTransaction
 from ...exceptions import LeaseLost
 from ...outcomes import Cancel, Snooze
@@ -28,6 +30,7 @@ from ...store.execute import WorkerId
 from ...store.finish import EndedJob, Recorded, Success, complete_jobs
 from ...store.handlers import (
     Recorder,
+    begin_record,
     hold_job,
     read_receipt,
     recheck_job,
@@ -61,7 +64,7 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
             # The job's timeout ends when this returns, so it can't interrupt the commit.
             success = ends.success(attempt, call())
             own.note_returned()
-            outcome = _record(connection, success, WorkerId(attempt.context.worker_id))
+            outcome = _record(connection, success, attempt.context)
     except BaseException as error:
         if own.may_repeat_after(error):
             raise Snooze(0) from error
@@ -79,24 +82,34 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
 
 
 def _record(
-    connection: BaseDatabaseWrapper, success: Success, worker_id: WorkerId
+    connection: BaseDatabaseWrapper, success: Success, context: JobContext
 ) -> Recorded | Success:
-    key = success.id, success.fence_token
     recorder = Recorder(connection)
+    if context._output and not context._output.flush():
+        begin_record(connection)
+        if _save_receipt(connection, success):
+            return success
     try:
-        written = _complete(recorder, success, worker_id)
+        written = _complete(recorder, success, WorkerId(context.worker_id))
     except OperationalError as error:
         if not isinstance(error.__cause__, SerializationFailure):
             raise
         recorder.undo()
-        with unless_changed(connection):
-            _check(success, hold_job(connection, *key))
-            save_receipt(connection, success)
+        if _save_receipt(connection, success):
             return success
-        _check(success, recheck_job(connection, *key))
         raise
     _check(success, [job.status != JobStatus.COMPLETED for job in written])
-    return Recorded(*key, written[0].batch_id)
+    return Recorded(success.id, success.fence_token, written[0].batch_id)
+
+
+def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
+    key = success.id, success.fence_token
+    with unless_changed(connection):
+        _check(success, hold_job(connection, *key))
+        save_receipt(connection, success)
+        return True
+    _check(success, recheck_job(connection, *key))
+    return False
 
 
 def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:

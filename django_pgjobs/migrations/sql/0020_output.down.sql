@@ -1,0 +1,3 @@
+-- 0020_output, reversed. The output of all jobs is lost.
+
+DROP TABLE pgjobs_output;

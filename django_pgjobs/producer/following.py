@@ -1,0 +1,138 @@
+"""The methods of ``EnqueuedJob`` that read and follow a job's output."""
+
+from __future__ import annotations
+
+from asyncio import wrap_future
+from collections.abc import AsyncIterator, Callable, Iterator
+from math import inf
+from time import monotonic, sleep
+from typing import Final
+
+from asgiref.sync import sync_to_async
+from django.db import connections
+
+from ..conf import get_settings
+from ..definitions.attempts.context import running_job
+from ..definitions.attempts.persistence import is_in_transaction
+from ..parsing import Duration
+from ..store.execute import JobId
+from .mistakes import sync_only
+from .output import JobOutput, Reader, find_output, parse_position
+from .output_poller import POLL_EVERY, join_next_poll
+from .polling import check_may_wait, deadline_after, read_job
+
+#: Seconds. A web server only notices that its client has gone when it has something to send.
+_YIELD_AT_LEAST_EVERY: Final = 15.0
+
+
+class BaseEnqueuedJob:
+    """What the handler writes with ``context.write()``."""
+
+    __slots__ = ()
+
+    id: JobId
+
+    @sync_only("aread_output")
+    def read_output(self, after: str | None = None) -> JobOutput:
+        """Read what the handler has written with ``context.write()``.
+
+        Args:
+            after: the ``position`` of an earlier read. Defaults to the beginning.
+
+        Raises:
+            JobNotFound: as for ``refresh``.
+        """
+        return _read((self.id, parse_position(after)))[1]
+
+    async def aread_output(self, after: str | None = None) -> JobOutput:
+        """Call ``read_output`` from async code."""
+        return await sync_to_async(self.read_output)(after)
+
+    def follow_output(
+        self, after: str | None = None, *, timeout: Duration = inf
+    ) -> Iterator[JobOutput]:
+        """Yield the output so far, and then each change, until the job is finished.
+
+        After 15 seconds without a change, it yields an empty text, to keep the stream alive.
+
+        Args:
+            after: as for ``read_output``.
+            timeout: stop after this long, even if the job isn't finished.
+
+        Raises:
+            TransactionManagementError: as for ``wait``.
+            JobNotFound: as for ``refresh``.
+        """
+        follower = _Follower(self.id, after, timeout, self._invalidate)
+        yield from follower.accept(follower.read())
+        while not follower.is_done:
+            sleep(POLL_EVERY)
+            yield from follower.accept(follower.read())
+
+    async def afollow_output(
+        self, after: str | None = None, *, timeout: Duration = inf
+    ) -> AsyncIterator[JobOutput]:
+        """Like ``follow_output``, with one database connection for all followers in the process.
+
+        It first closes the request's idle connections, as the end of a request would.
+        """
+        follower = _Follower(self.id, after, timeout, self._invalidate)
+        while not follower.is_done:
+            for output in follower.accept(await follower.aread()):
+                yield output
+
+    def _invalidate(self) -> None:
+        raise NotImplementedError
+
+
+class _Follower:
+    def __init__(
+        self, job_id: int, after: str | None, timeout: Duration, on_finish: Callable[[], None]
+    ) -> None:
+        self._on_finish = on_finish
+        self._id, self._at = job_id, parse_position(after)
+        self._ends_at, self._yield_at = deadline_after(timeout), -inf
+        self._alias: str | None = None
+        self.is_done = False
+
+    def accept(self, output: JobOutput) -> list[JobOutput]:
+        """Move past a read. Return it if it is worth yielding."""
+        before, self._at = self._at, parse_position(output.position)
+        self.is_done = output.is_finished or monotonic() >= self._ends_at
+        if output.is_finished:
+            self._on_finish()
+        is_news = output.text or output.is_restart or output.is_cut > before.is_cut
+        if not (is_news or output.is_finished or monotonic() >= self._yield_at):
+            return []
+        self._yield_at = monotonic() + _YIELD_AT_LEAST_EVERY
+        return [output]
+
+    def read(self) -> JobOutput:
+        self._alias, output = _read((self._id, self._at))
+        if not output.is_finished:
+            check_may_wait(self._id, self._alias)
+        return output
+
+    async def aread(self) -> JobOutput:
+        polled = None
+        if self._alias is not None:
+            polled = await wrap_future(join_next_poll(self._alias, (self._id, self._at)))
+        # The caller's connection finds the job's shard, and can see a test's transaction.
+        return polled or await sync_to_async(self._read_and_disconnect)()
+
+    def _read_and_disconnect(self) -> JobOutput:
+        try:
+            return self.read()
+        finally:
+            # Under ASGI, Django would keep them until the response ends. A worker manages its own.
+            for connection in connections.all(initialized_only=True):
+                if not (running_job() or is_in_transaction(connection)):
+                    connection.close()
+
+
+def _read(reader: Reader) -> tuple[str, JobOutput]:
+    def find() -> tuple[str, JobOutput] | None:
+        (output,) = find_output([reader])
+        return None if output is None else (get_settings().database, output)
+
+    return read_job(reader[0], find)

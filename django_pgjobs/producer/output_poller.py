@@ -1,0 +1,67 @@
+"""Output poller: one thread and one connection for all async readers of a database."""
+
+from __future__ import annotations
+
+import os
+import threading
+from concurrent.futures import Future
+from contextvars import Context
+from time import sleep
+from typing import Final
+
+from django.db import connections
+
+from ..shards import on_shard
+from .output import JobOutput, Reader, find_output
+
+#: Seconds between the reads of a follower.
+POLL_EVERY: Final = 0.1
+
+_Requests = dict[Future[JobOutput | None], Reader]
+
+#: By process id and alias, while their thread runs. A forked child doesn't have its parent's.
+_requests: Final[dict[tuple[int, str], _Requests]] = {}
+_lock: Final = threading.Lock()
+
+
+def join_next_poll(alias: str, reader: Reader) -> Future[JobOutput | None]:
+    """Return the future result of ``find_output`` for a reader."""
+    key, future = (os.getpid(), alias), Future[JobOutput | None]()
+    with _lock:
+        if key not in _requests:
+            # A thread may inherit context variables, which belong to one request.
+            run = Context().run
+            threading.Thread(
+                target=run, args=(_run, key), name="pgjobs-output", daemon=True
+            ).start()
+        _requests.setdefault(key, {})[future] = reader
+    return future
+
+
+def _run(key: tuple[int, str]) -> None:
+    while requests := _take_next(key):
+        _answer(
+            key[1], {one: requests[one] for one in requests if one.set_running_or_notify_cancel()}
+        )
+    connections.close_all()
+
+
+def _take_next(key: tuple[int, str]) -> _Requests:
+    sleep(POLL_EVERY)
+    with _lock:
+        if requests := _requests.pop(key):
+            _requests[key] = {}
+        return requests
+
+
+def _answer(alias: str, requests: _Requests) -> None:
+    try:
+        with on_shard(alias):
+            found = find_output(list(requests.values()))
+    except BaseException as error:  # otherwise the readers would wait forever
+        for future in requests:
+            future.set_exception(error)
+        connections.close_all()
+    else:
+        for future, output in zip(requests, found, strict=True):
+            future.set_result(output)

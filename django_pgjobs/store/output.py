@@ -1,0 +1,80 @@
+"""The statements for the text that handlers write."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from .execute import Executor, WorkerId, execute, fetch_rows, fetch_values
+
+
+@dataclass(repr=False)
+class NewPiece:
+    """A row to insert. See migrations/sql/0020_output.up.sql."""
+
+    id: int
+    fence_token: int
+    number: int
+    step: int
+    in_step: bool
+    is_closed: bool
+    is_cut: bool
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class KeptOutput:
+    """What an attempt inherits from earlier ones.
+
+    Attributes:
+        size: the number of characters, plus one if the text was cut.
+        closed: the positions of the steps after which the handler's own text is already stored.
+    """
+
+    fence_token: int
+    size: int
+    closed: list[int]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredPiece:
+    """A row for one reader. Readers are numbered from 1."""
+
+    reader: int
+    claim: int
+    number: int
+    is_cut: bool
+    text: str = field(repr=False)
+
+
+def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
+    """Store the text of attempts that have their lease. See sql/output/append_output.sql."""
+    params = {"pieces": json.dumps(pieces, default=vars), "worker_id": worker_id}
+    execute(connection, "output/append_output", params)
+
+
+def resume_output(
+    connection: Executor, attempts: Sequence[tuple[int, int]], *, worker_id: WorkerId
+) -> list[KeptOutput]:
+    """Prepare for the first text of later attempts. See sql/output/resume_output.sql."""
+    ids, tokens = map(list, zip(*attempts, strict=True))
+    params = {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}
+    return fetch_rows(connection, "output/resume_output", params, KeptOutput)
+
+
+def read_output(
+    connection: Executor, readers: Sequence[tuple[int, int, int | None]]
+) -> list[list[StoredPiece]]:
+    """Return the rows for each job id, claim and number. See sql/output/read_output.sql."""
+    ids, claims, numbers = map(list, zip(*readers, strict=True))
+    params = {"ids": ids, "claims": claims, "numbers": numbers}
+    found: list[list[StoredPiece]] = [[] for _ in readers]
+    for piece in fetch_rows(connection, "output/read_output", params, StoredPiece):
+        found[piece.reader - 1].append(piece)
+    return found
+
+
+def search_output(connection: Executor, ids: Iterable[int], texts: Iterable[str]) -> list[int]:
+    """Return the jobs whose output has one of the texts. See sql/output/search_output.sql."""
+    return fetch_values(connection, "output/search_output", {"ids": [*ids], "texts": [*texts]})

@@ -1,0 +1,150 @@
+"""Output writer: store the text of all handlers in batches, in the finisher's thread."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from itertools import groupby
+from operator import itemgetter
+from time import monotonic
+from typing import Final
+from weakref import WeakKeyDictionary
+
+import psycopg
+from psycopg.errors import InsufficientPrivilege, UndefinedTable, UntranslatableCharacter
+
+from ...definitions.attempts.errors import escaped
+from ...definitions.attempts.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
+from ...store.connections.sessions import Session
+from ...store.execute import WorkerId
+from ...store.outages import is_transient
+from ...store.output import NewPiece, append_output, resume_output
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: Seconds between batches, unless a step or an outcome is waiting for its text.
+SAVE_EVERY: Final = 0.15
+
+Writes = list[tuple[Section, str]]
+
+
+@dataclass(slots=True)
+class _Stream:
+    """How far an attempt's output has got. ``size`` and ``closed`` start as in ``KeptOutput``."""
+
+    size: int = 0
+    closed: set[int] = field(default_factory=set)
+    number: int = 0
+
+    def pieces_of(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
+        """Merge writes into rows, without the text that is replayed or over the limit."""
+        for section, run in groupby(writes, itemgetter(0)):
+            is_replayed = not section.in_step and section.step in self.closed
+            room = MAX_OUTPUT - self.size
+            if is_replayed or (room < 0 and not section.is_closed):
+                continue
+            text = escaped("".join(text for _, text in run))
+            self.size += len(text)
+            self.number += 1
+            (step, in_step, is_closed), is_cut = section, 0 <= room < len(text)
+            yield NewPiece(*output.key, self.number, step, in_step, is_closed, is_cut, text[:room])
+
+
+class OutputWriter:
+    """A worker's ``OutputSink``. ``wake`` makes the finisher look at ``due_in`` again."""
+
+    def __init__(self, session: Session, worker_id: WorkerId, wake: Callable[[], None]) -> None:
+        self._session = session
+        self._worker_id = worker_id
+        self._wake = wake
+        # Handlers take no lock here: a timeout could interrupt one that holds it.
+        self._queued: deque[tuple[Output, Section, str]] = deque()
+        self._waiting: deque[threading.Lock] = deque()
+        self._is_awake = False
+        self._due_at = 0.0
+        self._streams: WeakKeyDictionary[Output, _Stream] = WeakKeyDictionary()
+        # These two are left over after an error. Rows keep their numbers, so none is stored twice.
+        self._taken: defaultdict[Output, Writes] = defaultdict(list)
+        self._pieces: list[NewPiece] = []
+
+    def add(self, output: Output, section: Section, text: str) -> None:
+        """Queue text."""
+        self._queued.append((output, section, text))
+        if not self._is_awake:
+            self._is_awake = True
+            self._wake()
+
+    def flush(self) -> bool:
+        """Wait until the queued text is stored. Return False if that takes too long."""
+        is_stored = threading.Lock()
+        is_stored.acquire()
+        self._waiting.append(is_stored)
+        self._wake()
+        return is_stored.acquire(timeout=FLUSH_WITHIN)
+
+    def due_in(self) -> float | None:
+        """Return the seconds until ``save`` is due. After None, new text calls ``wake``."""
+        # Cleared before the queue is checked, so that no text goes unnoticed.
+        self._is_awake = False
+        if not (self._queued or self._waiting or self._taken):
+            return None
+        self._is_awake = True
+        return 0.0 if self._waiting or self._taken else max(0.0, self._due_at - monotonic())
+
+    def save(self) -> None:
+        """Store the queued text. After a transient error, the next call does so."""
+        waiting = len(self._waiting)
+        for _ in range(len(self._queued)):
+            output, section, text = self._queued.popleft()
+            self._taken[output].append((section, text))
+        try:
+            with self._session.lock:
+                self._open_streams()
+                self._append()
+        except psycopg.Error as error:
+            # A missing grant or migration must not hold up the outcomes of all jobs.
+            if is_transient(error) and not isinstance(
+                error, InsufficientPrivilege | UndefinedTable
+            ):
+                raise
+            self._give_up(error)
+        self._taken.clear()
+        self._pieces.clear()
+        self._due_at = monotonic() + SAVE_EVERY
+        for _ in range(waiting):
+            self._waiting.popleft().release()
+
+    def _open_streams(self) -> None:
+        new = {one.key[1]: one for one in self._taken if one not in self._streams}
+        if later := [one.key for one in new.values() if one.claims > 1]:
+            for kept in resume_output(self._session.connection, later, worker_id=self._worker_id):
+                self._streams[new[kept.fence_token]] = _Stream(kept.size, set(kept.closed))
+        for output in new.values():
+            self._streams.setdefault(output, _Stream())
+
+    def _append(self) -> None:
+        for output, writes in self._taken.items():
+            self._pieces += self._streams[output].pieces_of(output, writes)
+            writes.clear()
+        if not self._pieces:
+            return
+        try:
+            append_output(self._session.connection, self._pieces, worker_id=self._worker_id)
+        except UntranslatableCharacter:
+            # The database is not UTF-8.
+            for piece in self._pieces:
+                piece.text = piece.text.encode("ascii", "backslashreplace").decode()
+            append_output(self._session.connection, self._pieces, worker_id=self._worker_id)
+
+    def _give_up(self, error: psycopg.Error) -> None:
+        """Drop the rest of these attempts' text, which would have a gap. Their jobs go on."""
+        self._session.note_error(error)
+        self._streams.update({output: _Stream(MAX_OUTPUT + 1) for output in self._taken})
+        ids = sorted(output.key[0] for output in self._taken)
+        # The error's details may quote the text.
+        logger.error(
+            "The database rejected the output of jobs %s: %s", ids, error.diag.message_primary
+        )

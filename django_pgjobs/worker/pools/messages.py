@@ -1,0 +1,129 @@
+"""The messages between a worker and a child process. They are JSON, never pickles.
+
+::
+
+    worker   -> process   a ClaimedJob, and after a failure the EndedJob to report
+    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, OutputMessage,
+                          Shielded or Snapshot, and Done; Ready again after a report
+
+A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
+job". End of file on that pipe means that the worker has died.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from datetime import timedelta
+from typing import Any, Final, get_args
+
+from ...states import Outcome
+from ...store.claim import ClaimedJob
+from ...store.finish import AttemptOutcome, EndedJob, Ending
+from ..run.snapshots import Snapshot
+
+#: Commands from the worker.
+STOPPING: Final = b"stopping"
+CANCEL: Final = b"cancel "
+END_LEFTOVERS: Final = b"end leftovers "
+STORED: Final = b"stored "
+INSPECT: Final = b"inspect"
+FORCE_STOP: Final = b"force stop"
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Ready:
+    """The process has loaded the project and is waiting for its first job."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Done:
+    """An attempt has finished.
+
+    Attributes:
+        seconds: The handler's run time, or None if the job was requeued right away.
+        memory: The resident size of the process, in bytes.
+        is_out_of_memory: The handler raised MemoryError.
+        has_leftovers: The attempt ended early, and left what only the end of the process can stop.
+    """
+
+    outcome: AttemptOutcome
+    seconds: float | None
+    memory: int
+    is_out_of_memory: bool
+    has_leftovers: bool = False
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ProgressMessage:
+    """Progress that a handler has reported."""
+
+    current: float
+    total: float | None
+    message: str
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class OutputMessage:
+    """Sections and their text. The worker answers a ``flush`` with STORED and that number."""
+
+    writes: list[tuple[Any, str]]
+    flush: int | None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class TimeLimits:
+    """The time limits of the running job, in seconds from now. See ``extensions.LimitTime``."""
+
+    soft: float | None
+    hard: float | None
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Shielded:
+    """The handler of a cancelled job has work to record first. Repeated until it has."""
+
+
+Message = (
+    ClaimedJob
+    | EndedJob
+    | Ready
+    | Shielded
+    | TimeLimits
+    | ProgressMessage
+    | OutputMessage
+    | Snapshot
+    | Done
+)
+
+_CLASSES: Final[dict[str, type[Any]]] = {
+    cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
+}
+
+
+def encode(message: Message) -> bytes:
+    """Serialize a message as JSON."""
+    return json.dumps(message, default=_encode).encode()
+
+
+def decode(text: bytes) -> Any:
+    """Deserialize a message from JSON."""
+    return json.loads(text, object_hook=_decode)
+
+
+def _encode(value: Any) -> dict[str, Any]:
+    if isinstance(value, timedelta):
+        return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
+    values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    return {"$": type(value).__name__, **values}
+
+
+def _decode(values: dict[str, Any]) -> Any:
+    kind = values.pop("$")
+    if kind == "timedelta":
+        return timedelta(microseconds=values["microseconds"])
+    if kind == Ending.__name__:
+        values["outcome"] = Outcome(values["outcome"])
+    if kind == ClaimedJob.__name__:
+        values["gates"] = tuple(values["gates"])
+    return _CLASSES[kind](**values)
