@@ -21,6 +21,9 @@ from .worker import worker
 
 JOBS: Final = 100
 
+#: Seconds.
+_WINDOW: Final = 10
+
 
 def run(context: Context) -> None:
     """Measure, print and record streams of two lengths."""
@@ -40,7 +43,7 @@ def run(context: Context) -> None:
 
         nothing.enqueue().wait(120)
         wait_until(lambda: not is_free(port))
-        for seconds in context.pick([10, 40], [8]):
+        for seconds in context.pick([15, 45], [15]):
             start = observer.execute("SELECT pg_current_wal_lsn()").fetchone()
             ids = [speak.enqueue(seconds=seconds).id for _ in range(JOBS)]
             row = asyncio.run(
@@ -58,7 +61,7 @@ def run(context: Context) -> None:
 async def _measure(
     ids: list[int], port: int, counter: StatementCounter, connections: Callable[[], int]
 ) -> dict[str, Any]:
-    """Connect the readers one by one, and measure until the first job ends."""
+    """Connect the readers one by one, and measure while all jobs are writing."""
     delays: list[float] = []
     readers = []
     for job_id in ids:
@@ -69,7 +72,7 @@ async def _measure(
     await asyncio.sleep(1)
     delays.clear()
     began, before, held = monotonic(), counter.statements, connections()
-    await asyncio.wait(readers, return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.sleep(_WINDOW)
     return {
         "statements/s": (counter.statements - before) / (monotonic() - began),
         "delay p50 ms": percentile(delays, 50),

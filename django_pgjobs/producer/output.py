@@ -74,8 +74,6 @@ def find_output(readers: Sequence[Reader]) -> list[JobOutput | None]:
 
 def output_of(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     """Like ``find_output``, for rows of jobs that have already been read."""
-    if not readers:
-        return []
     wanted = [
         (job.pk, job.claims, at.number if at.claim == job.claims else None) for job, at in readers
     ]

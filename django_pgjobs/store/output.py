@@ -5,8 +5,12 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from .execute import Executor, WorkerId, execute, fetch_rows, fetch_values
+
+#: For each statement. With hundreds, its estimated cost would make the server compile it.
+_READERS: Final = 100
 
 
 @dataclass(repr=False)
@@ -67,11 +71,12 @@ def read_output(
     connection: Executor, readers: Sequence[tuple[int, int, int | None]]
 ) -> list[list[StoredPiece]]:
     """Return the rows for each job id, claim and number. See sql/output/read_output.sql."""
-    ids, claims, numbers = map(list, zip(*readers, strict=True))
-    params = {"ids": ids, "claims": claims, "numbers": numbers}
     found: list[list[StoredPiece]] = [[] for _ in readers]
-    for piece in fetch_rows(connection, "output/read_output", params, StoredPiece):
-        found[piece.reader - 1].append(piece)
+    for start in range(0, len(readers), _READERS):
+        ids, claims, numbers = map(list, zip(*readers[start : start + _READERS], strict=True))
+        params = {"ids": ids, "claims": claims, "numbers": numbers}
+        for piece in fetch_rows(connection, "output/read_output", params, StoredPiece):
+            found[start + piece.reader - 1].append(piece)
     return found
 
 

@@ -8,6 +8,7 @@ from datetime import timedelta
 
 import pytest
 from asgiref.sync import ThreadSensitiveContext, async_to_sync
+from django.db import connection as django_connection
 from django.db.transaction import TransactionManagementError
 from django.template import Context, Template
 
@@ -15,6 +16,7 @@ from django_pgjobs import Batch, aget_job, get_job, operations
 from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.operations import Person
+from django_pgjobs.store.output import read_output
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import output_url, progress_url
 from tests.admin.conftest import client_of, operator, url, viewer  # noqa: F401 - fixtures
@@ -139,3 +141,12 @@ def test_waiting_requests_share_one_connection(connection, background):
 
     assert served.result(PATIENCE) == [*"abcde", "gone"]
     wait_until(lambda: "pgjobs-output" not in str(threading.enumerate()), "the poller ends")
+
+
+def test_each_of_many_readers_gets_its_own_text(finished):
+    other = says.enqueue(words=["other"])
+    run_jobs()
+
+    found = read_output(django_connection, [(finished.id, 1, 1)] * 150 + [(other.id, 1, None)])
+
+    assert [piece.text for (piece,) in found] == ["ne Doe"] * 150 + ["other"]
