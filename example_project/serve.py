@@ -21,6 +21,7 @@ import django
 from django.core.management import call_command
 
 from .databases import server
+from .llm import mock_llm
 from .mail import MailCatcher, mail_catcher
 from .processes import command, stop_on_terminate, use, website
 
@@ -40,7 +41,8 @@ def main() -> int:
     os.environ.setdefault("SHOP_OFFLINE_CARRIERS", "NO")
     os.environ.setdefault("RELEASE", "1.4.2")
     try:
-        with server() as url, mail_catcher() as catcher:
+        with server() as url, mail_catcher() as catcher, mock_llm() as llm:
+            os.environ["SHOP_LLM_URL"] = llm
             use(url, catcher.port)
             django.setup()
             _serve(catcher)

@@ -105,5 +105,7 @@ SHOP_REVIEW_DELAY = timedelta(seconds=3)
 SHOP_EXPORT_DURATION = timedelta(seconds=env.int("SHOP_EXPORT_SECONDS", default=3))
 # Countries whose carrier does not respond, to simulate an outage.
 SHOP_OFFLINE_CARRIERS = env.list("SHOP_OFFLINE_CARRIERS", default=[])
+# The service that writes newsletters. `make serve` starts a mock.
+SHOP_LLM_URL = env.str("SHOP_LLM_URL", default="")
 # Whether to run jobs in the web process, so that you don't need a separate worker.
 SHOP_EMBEDDED_WORKER = env.bool("SHOP_EMBEDDED_WORKER", default=False)

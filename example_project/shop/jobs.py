@@ -5,10 +5,14 @@ from __future__ import annotations
 import csv
 import io
 import logging
+from codecs import iterdecode
 from dataclasses import dataclass
 from datetime import timedelta
+from http import HTTPStatus
 from time import monotonic, sleep
 from typing import Final
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
 from django.conf import settings
 from django.core.exceptions import ValidationError
@@ -19,7 +23,16 @@ from django.template.defaultfilters import pluralize
 from django.template.loader import render_to_string
 from django.utils import timezone
 
-from django_pgjobs import Breaker, Cancel, ChunkedJob, JobContext, Snooze, job
+from django_pgjobs import (
+    Breaker,
+    Cancel,
+    ChunkedJob,
+    JobContext,
+    Limit,
+    LimitExhausted,
+    Snooze,
+    job,
+)
 from django_pgjobs.celery import with_delay
 
 from .carriers import NotDeliverable, book
@@ -29,6 +42,8 @@ logger = logging.getLogger(__name__)
 
 #: One circuit breaker per country, so one carrier's outage doesn't delay the other shipments.
 CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(seconds=10))
+
+LLM: Final = Limit("llm", per_minute=10_000, cost="tokens")
 
 
 @job(queue="email", timeout=timedelta(seconds=30))
@@ -175,6 +190,19 @@ def mail_summary(context: JobContext, *, import_id: int) -> None:
         to=[done.merchant.email],
         headers={"Message-ID": f"<import-{done.pk}@shop.example>"},
     ).send()
+
+
+@job(limits=[LLM], timeout=timedelta(minutes=5))
+def write_newsletter(context: JobContext, *, prompt: str, tokens: int) -> None:
+    """Stream a text from the LLM to the page. After a 429, all newsletters wait."""
+    try:
+        with urlopen(settings.SHOP_LLM_URL, prompt.encode(), timeout=120) as response:  # noqa: S310
+            for text in iterdecode(iter(response.read1, b""), "utf-8"):
+                context.write(text)
+    except HTTPError as error:
+        if error.code == HTTPStatus.TOO_MANY_REQUESTS:
+            raise LimitExhausted(LLM, error.headers.get("Retry-After")) from error
+        raise
 
 
 @job(queue="exports")

@@ -17,4 +17,6 @@ urlpatterns = [
     path("imports/<int:import_id>/", views.show_import, name="import"),
     path("merchants/<slug:slug>/export/", views.export, name="export"),
     path("export/", views.show_export, name="show-export"),
+    path("merchants/<slug:slug>/newsletter/", views.start_newsletter, name="start-newsletter"),
+    path("newsletter/", views.show_newsletter, name="newsletter"),
 ]

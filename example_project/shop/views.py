@@ -15,7 +15,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from .checkout import check_out
 from .forms import ImportForm, OrderForm
 from .imports import start_import
-from .jobs import export_orders, track_parcel
+from .jobs import export_orders, track_parcel, write_newsletter
 from .models import Import, Merchant, Order
 from .tasks import mail_export
 
@@ -72,6 +72,22 @@ def show_export(request: HttpRequest) -> HttpResponse:
         mail_export.enqueue(job.id)
         return redirect("orders")
     return render(request, "shop/export.html", {"job": job})
+
+
+@require_POST
+def start_newsletter(request: HttpRequest, slug: str) -> HttpResponse:
+    """Have the LLM write a merchant's newsletter."""
+    merchant = get_object_or_404(Merchant, slug=slug)
+    prompt = f"Write this week's newsletter for {merchant.name}."
+    job = write_newsletter.using(tenant=merchant.pk).enqueue(prompt=prompt, tokens=500)
+    request.session["newsletter"] = job.id
+    return redirect("newsletter")
+
+
+@require_GET
+def show_newsletter(request: HttpRequest) -> HttpResponse:
+    """Show the visitor's newsletter while it is being written."""
+    return render(request, "shop/newsletter.html", {"job": request.session.get("newsletter")})
 
 
 @require_POST
