@@ -68,7 +68,13 @@ def _note(event, context, **fields):
     ledger.write(event, context.tenant_id, job=context.id, claim=context.claims, **fields)
 
 
+def _write(context, text):
+    if hasattr(context, "write"):
+        context.write(text)
+
+
 def _start(context):
+    _write(context, "start ")
     arguments = context.arguments
     _note(
         "start",
@@ -95,6 +101,7 @@ def _spawn(context):
 
 
 def _add_effect(context):
+    _write(context, "effect ")
     with connection.cursor() as cursor:
         cursor.execute("INSERT INTO effects VALUES (%s, %s)", [context.tenant_id, context.id])
 
@@ -119,6 +126,7 @@ def _work(context):
         _spawn(context)
     # Long enough for jobs that wrongly run together to overlap in the ledger.
     sleep(0.01)
+    _write(context, f"end {context.claims}")
     _note("end", context, ending=ending)
     if exhausts and ending == "snooze":
         _note("exhausted", context, limit=limits[0])

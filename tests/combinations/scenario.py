@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import threading
 import traceback
+from contextlib import suppress
 from time import monotonic, sleep, time
 
 from django.core.management import CommandError, call_command
 from django.db import connection
 
+import django_pgjobs
 from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests.combinations import ledger
@@ -60,6 +62,7 @@ class ScenarioPlayer:
         self.client = Client(self.tenant, JOBS)
         self.threads = []
         self.noted = set()
+        self.readers = {}
 
     def play(self):
         """Play all steps. Jobs may still be unfinished afterward."""
@@ -96,6 +99,8 @@ class ScenarioPlayer:
 
     def observe(self):
         """Log the ends and the unsuccessful attempts that are new in the history."""
+        if hasattr(django_pgjobs, "JobOutput"):
+            self._follow_output()
         for row in CompletedJob.objects.filter(tenant_id=self.tenant):
             self._note_once(
                 "finished",
@@ -120,6 +125,20 @@ class ScenarioPlayer:
                 claimed_at=row.started_at.timestamp(),
                 ended_at=row.finished_at.timestamp(),
             )
+
+    def _follow_output(self):
+        """Continue reading each job's output, as a reader that keeps reconnecting."""
+        completed = self._jobs(CompletedJob, status="completed")
+        for job in {*self._jobs(ActiveJob, claims__gt=0), *completed} - self.noted:
+            text, position = self.readers.get(job, ("", None))
+            # Another scenario's maintenance may apply the retention at any time.
+            with suppress(django_pgjobs.exceptions.JobNotFound):
+                new = django_pgjobs.get_job(job).read_output(position)
+                text = new.text if new.is_restart else text + new.text
+                self.readers[job] = text, new.position
+                if job in completed:
+                    self.noted.add(job)
+                    ledger.write("output", self.tenant, job=job, text=text)
 
     def _note_once(self, event, **fields):
         identity = (event, fields["job"], fields["generation"], fields["claim"])

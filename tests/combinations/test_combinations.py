@@ -25,7 +25,7 @@ def test_random_combinations_keep_the_promises(tmp_path):
         pytest.fail(f"{describe(violations, SEED)}\nLedger and logs: {tmp_path}", pytrace=False)
     # A run in which nothing happens would keep every promise.
     assert {"completed", "cancelled", "failed", "snoozed", "backdate"} <= set(count_events(lines))
-    assert any(line["event"] == "stepped" for line in lines)
+    assert {"stepped", "output", "exhausted"} <= {line["event"] for line in lines}
 
 
 @pytest.mark.thorough

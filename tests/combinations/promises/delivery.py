@@ -19,6 +19,16 @@ def committed_job_finishes(history):
             yield (f"job {line.job} is {line.status}",)
 
 
+def output_is_whole_and_not_repeated(history):
+    """A reader of a completed job ends up with the text of its steps and its last attempt."""
+    for line in history.events("output"):
+        for life in history.jobs.get(line.job, [])[-1:]:
+            kind = life.creator.kind
+            has_effect = kind.mode == "atomic" or (kind.has_steps and not kind.mode)
+            if line.text != f"start {'effect ' * has_effect}end {life.runs[-1].claim}":
+                yield life, repr(line.text)
+
+
 def rollback_leaves_nothing(history):
     """Jobs are written in the caller's transaction: nothing runs before it or without it."""
     for run in history.runs:
