@@ -54,7 +54,10 @@ class StoredPiece:
 
 def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
     """Store the text of attempts that have their lease. See sql/output/append_output.sql."""
-    params = {"pieces": json.dumps(pieces, default=vars), "worker_id": worker_id}
+    params = {
+        "pieces": json.dumps(pieces, default=vars, ensure_ascii=False),
+        "worker_id": worker_id,
+    }
     execute(connection, "output/append_output", params)
 
 

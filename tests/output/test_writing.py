@@ -198,3 +198,40 @@ def test_the_size_limit_covers_all_runs_of_a_workflow(declare, excess):
     output = job.read_output()
     assert output.is_cut == job.read_output(output.position).is_cut == bool(excess)
     assert job.status == "completed"
+
+
+def test_a_batch_may_need_several_statements(declare):
+    @declare(chunk=3)
+    def handler(jobs: list[ChunkedJob]):
+        for one in jobs:
+            one.write("é" * MAX_OUTPUT)
+
+    for _ in range(3):
+        handler.enqueue()
+
+    assert [len(run.output) for run in run_jobs()] == [MAX_OUTPUT] * 3
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT count(DISTINCT cmin::text) FROM pgjobs_output")
+        assert cursor.fetchone() == (3,)
+
+
+def call_twice(get_result):
+    def middleware(context):
+        with suppress(Broken):
+            return get_result(context)
+        return get_result(context)
+
+    return middleware
+
+
+def test_middleware_can_call_a_failed_workflow_again(declare, settings):
+    settings.PGJOBS = {"MIDDLEWARE": [f"{__name__}.call_twice"]}
+    failures = [False, True]
+
+    @declare
+    def handler(context: JobContext):
+        context.step("a", lambda: say(context, "a", fails=failures.pop()))
+
+    handler.enqueue()
+
+    assert run_jobs()[0].output == "aa"

@@ -11,7 +11,7 @@ import pytest
 from django_pgjobs import enqueue, enqueue_batch
 from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
-from django_pgjobs.definitions.attempts import cursors, errors, logs, progress
+from django_pgjobs.definitions.attempts import cursors, errors, logs, output, progress
 from django_pgjobs.definitions.gates import breakers, limits
 from django_pgjobs.definitions.schedules import declaration
 from django_pgjobs.definitions.steps import journal, waits
@@ -117,6 +117,7 @@ def test_the_page_has_the_figures_of_the_code():
         "Error message": f"{errors.MAX_MESSAGE:,} characters",
         "Traceback": f"{errors.MAX_TRACEBACK:,} characters",
         "Log of an attempt": f"{logs.MAX_ENTRIES} entries, {logs.MAX_CHARACTERS:,} characters",
+        "Output of a job": f"{output.MAX_OUTPUT:,} characters",
         "Progress message": f"{progress.MAX_MESSAGE} characters",
         "Jobs in a chunk": f"{CHUNK_SIZES[0]} to {CHUNK_SIZES[-1]}",
         "Period of a breaker or retry budget": f"{breakers.LONGEST_PERIOD.seconds // 60} minutes",

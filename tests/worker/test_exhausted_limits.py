@@ -123,7 +123,7 @@ class TestJobs:
         call.enqueue()
 
         assert outcomes() == ["snoozed"]
-        assert BreakerRow.objects.get().state == "closed"
+        assert BreakerRow.objects.get(name="api").state == "closed"
         advance("50 min")
         assert outcomes() == []
         advance("10 min")

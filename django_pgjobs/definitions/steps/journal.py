@@ -242,7 +242,8 @@ class Journal(Records):
             failures = self._failures_with(error)
             for one in failures:
                 one.has_reached_handler = True
-                self._pass(one.step)
+                self._past.pop(one.step.name, None)
+                self._passed = Section(one.step.position)
             # A timeout is final by itself.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = error, name
@@ -250,11 +251,10 @@ class Journal(Records):
                 # What a finally block writes now, it writes again when the job really ends.
                 self._passed = None
             raise
-        self._pass(self._steps[self._stored_name(name)])
-
-    def _pass(self, step: Step) -> None:
-        self._past.pop(step.name, None)
-        self._passed = Section(step.position)
+        self._past.pop(stored := self._stored_name(name), None)
+        # A step that middleware has repeated keeps its first name.
+        if step := self._steps.get(stored) or self._steps.get(name):
+            self._passed = Section(step.position)
 
     def _failures_with(self, error: object) -> list[_Failure]:
         return [one for one in list(self._failures.values()) if one.error is error]

@@ -6,8 +6,8 @@ import logging
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from itertools import groupby
+from dataclasses import dataclass, field, replace
+from itertools import accumulate, groupby
 from operator import itemgetter
 from time import monotonic
 from typing import Final
@@ -129,15 +129,23 @@ class OutputWriter:
         for output, writes in self._taken.items():
             self._pieces += self._streams[output].pieces_of(output, writes)
             writes.clear()
-        if not self._pieces:
-            return
+        while self._pieces:
+            # All of it together could exceed the size limit of a parameter.
+            sizes = accumulate(len(piece.text) for piece in self._pieces)
+            count = sum(size <= MAX_OUTPUT for size in sizes)
+            self._insert(self._pieces[:count])
+            del self._pieces[:count]
+
+    def _insert(self, pieces: list[NewPiece]) -> None:
         try:
-            append_output(self._session.connection, self._pieces, worker_id=self._worker_id)
+            append_output(self._session.connection, pieces, worker_id=self._worker_id)
         except UntranslatableCharacter:
             # The database is not UTF-8.
-            for piece in self._pieces:
-                piece.text = piece.text.encode("ascii", "backslashreplace").decode()
-            append_output(self._session.connection, self._pieces, worker_id=self._worker_id)
+            pieces = [
+                replace(one, text=one.text.encode("ascii", "backslashreplace").decode())
+                for one in pieces
+            ]
+            append_output(self._session.connection, pieces, worker_id=self._worker_id)
 
     def _give_up(self, error: psycopg.Error) -> None:
         """Drop the rest of these attempts' text, which would have a gap. Their jobs go on."""
