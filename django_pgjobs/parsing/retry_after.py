@@ -28,8 +28,10 @@ def parse_retry_after(value: object) -> timedelta | None:
 def _read_number(text: str) -> float:
     # HTTP clients join the values of a repeated header.
     seconds = max(map(float, text.split(", ")))
-    is_time = UNIX_TIMES[0] <= seconds < UNIX_TIMES[1]
-    return seconds - datetime.now(UTC).timestamp() if is_time else seconds
+    for time in (seconds, seconds / 1000):
+        if UNIX_TIMES[0] <= time < UNIX_TIMES[1]:
+            return time - datetime.now(UTC).timestamp()
+    return seconds
 
 
 def _read_duration(text: str) -> float:

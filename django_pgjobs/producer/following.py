@@ -4,18 +4,21 @@ from __future__ import annotations
 
 from asyncio import wrap_future
 from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import replace
 from math import inf
 from time import monotonic, sleep
 from typing import Final
 
 from asgiref.sync import sync_to_async
-from django.db import connections
+from django.db import Error, connections
 
 from ..conf import get_settings
 from ..definitions.attempts.context import running_job
 from ..definitions.attempts.persistence import is_in_transaction
+from ..exceptions import ShardUnavailable
 from ..parsing import Duration
 from ..store.execute import JobId
+from ..store.outages import connection_of, is_unavailable
 from .mistakes import sync_only
 from .output import JobOutput, Reader, find_output, parse_position
 from .output_poller import POLL_EVERY, join_next_poll
@@ -23,6 +26,9 @@ from .polling import check_may_wait, deadline_after, read_job
 
 #: Seconds. A web server only notices that its client has gone when it has something to send.
 _YIELD_AT_LEAST_EVERY: Final = 15.0
+
+#: Seconds between the reads of a sync follower during an outage.
+_RECONNECT_EVERY: Final = 1.0
 
 
 class BaseEnqueuedJob:
@@ -54,6 +60,7 @@ class BaseEnqueuedJob:
         """Yield the output so far, and then each change, until the job is finished.
 
         After 15 seconds without a change, it yields an empty text, to keep the stream alive.
+        Once it has begun, it also waits through a database outage.
 
         Args:
             after: as for ``read_output``.
@@ -93,11 +100,13 @@ class _Follower:
         self._id, self._at = job_id, parse_position(after)
         self._ends_at, self._yield_at = deadline_after(timeout), -inf
         self._alias: str | None = None
+        self._last: JobOutput | None = None
         self.is_done = False
 
     def accept(self, output: JobOutput) -> list[JobOutput]:
         """Move past a read. Return it if it is worth yielding."""
         before, self._at = self._at, parse_position(output.position)
+        self._last = output
         self.is_done = output.is_finished or monotonic() >= self._ends_at
         if output.is_finished:
             self._on_finish()
@@ -108,7 +117,14 @@ class _Follower:
         return [output]
 
     def read(self) -> JobOutput:
-        self._alias, output = _read((self._id, self._at))
+        try:
+            self._alias, output = _read((self._id, self._at))
+        except (Error, ShardUnavailable) as error:
+            unchanged = self._excuse(error)
+            if broken := connection_of(error):
+                broken.close()
+            sleep(_RECONNECT_EVERY)
+            return unchanged
         if not output.is_finished:
             check_may_wait(self._id, self._alias)
         return output
@@ -116,9 +132,18 @@ class _Follower:
     async def aread(self) -> JobOutput:
         polled = None
         if self._alias is not None:
-            polled = await wrap_future(join_next_poll(self._alias, (self._id, self._at)))
+            try:
+                polled = await wrap_future(join_next_poll(self._alias, (self._id, self._at)))
+            except Error as error:
+                return self._excuse(error)
         # The caller's connection finds the job's shard, and can see a test's transaction.
         return polled or await sync_to_async(self._read_and_disconnect)()
+
+    def _excuse(self, error: Exception) -> JobOutput:
+        """Treat an outage as a read without news. A browser gives up if its reconnect fails."""
+        if self._last and (isinstance(error, ShardUnavailable) or is_unavailable(error)):
+            return replace(self._last, text="", is_restart=False)
+        raise error
 
     def _read_and_disconnect(self) -> JobOutput:
         try:

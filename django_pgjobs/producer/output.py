@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ..conf import get_connection
-from ..states import FINAL
+from ..states import FINAL, JobStatus
 from ..store.failures import noting_failure
 from ..store.output import StoredPiece, read_output
 
@@ -23,6 +23,7 @@ class JobOutput:
         is_restart: the job has started over, so replace your text with this instead of appending.
         is_cut: the output has exceeded its size limit, and the rest is dropped.
         is_finished: the job is completed, dead or cancelled, so no text follows.
+        status: the job's status. The text may be incomplete unless that is ``completed``.
     """
 
     text: str
@@ -30,6 +31,7 @@ class JobOutput:
     is_restart: bool
     is_cut: bool
     is_finished: bool
+    status: JobStatus
 
     def __str__(self) -> str:
         return self.text
@@ -107,4 +109,5 @@ def _advance(job: Any, at: Position, pieces: list[StoredPiece]) -> JobOutput:
         is_restart=is_restart,
         is_cut=is_cut,
         is_finished=job.status in FINAL,
+        status=JobStatus(job.status),
     )

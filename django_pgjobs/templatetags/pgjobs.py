@@ -9,7 +9,6 @@ from django.core.exceptions import SynchronousOnlyOperation
 
 from ..exceptions import JobNotFound
 from ..producer.enqueued import Batch, EnqueuedJob, get_job
-from ..producer.output import JobOutput
 from ..views import REFRESH_EVERY, output_url, progress_shown, progress_url
 
 register = template.Library()
@@ -53,7 +52,7 @@ def job_output(context: template.Context, job: EnqueuedJob | int | str | None) -
         return {}
     except SynchronousOnlyOperation:
         # An async view renders in the event loop. The script then loads all of the text.
-        output = JobOutput("", "", is_restart=False, is_cut=False, is_finished=False)
+        output = None
     return {"output": output, "url": output_url(job), **_for_scripts(context)}
 
 

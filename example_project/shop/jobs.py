@@ -198,6 +198,8 @@ def write_newsletter(context: JobContext, *, prompt: str, tokens: int) -> None:
     try:
         with urlopen(settings.SHOP_LLM_URL, prompt.encode(), timeout=120) as response:  # noqa: S310
             for text in iterdecode(iter(response.read1, b""), "utf-8"):
+                if context.is_cancelled:
+                    break
                 context.write(text)
     except HTTPError as error:
         if error.code == HTTPStatus.TOO_MANY_REQUESTS:

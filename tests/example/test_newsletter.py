@@ -41,6 +41,7 @@ def test_the_page_shows_the_text_once(chromium, database, monkeypatch):  # noqa:
             page.reload()
             stops["full"].set()
             expect_text_before("Come")
+            expect(page.locator("pgjobs-output")).to_have_attribute("data-status", "running")
             worker.kill()
         stops["Come"].set()
         with command("pgjobs_worker", "--maintain"):

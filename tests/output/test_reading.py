@@ -66,6 +66,7 @@ def test_the_tag_shows_text_and_polls_only_for_an_unfinished_job(finished):
     done = TAG.render(Context({"job": finished}))
 
     assert "&lt;b&gt;Jane Doe" in done
+    assert 'data-status="completed"' in done
     assert "src=" not in done
     assert "output.js" in TAG.render(Context({"job": says.enqueue(words=[]).id}))
     assert not any(TAG.render(Context({"job": job})).strip() for job in (None, "", 10**15))
@@ -113,7 +114,18 @@ def test_following_ends_at_the_timeout_or_with_a_fresh_status(tables):
     assert [(output.text, job.status) for output in job.follow_output()] == [("a", "completed")]
 
 
-def test_waiting_requests_share_one_connection(connection, background):
+def test_a_follower_outlasts_a_lost_connection(connection):
+    stream = says.enqueue(words=["a"]).follow_output()
+    next(stream)
+    run_jobs()
+
+    pid = django_connection.connection.info.backend_pid
+    connection.execute("SELECT pg_terminate_backend(%s, 60000)", [pid])
+
+    assert "".join(map(str, stream)) == "a"
+
+
+def test_waiting_requests_share_one_connection_and_outlast_its_loss(connection, background):
     *jobs, purged = (says.enqueue(words=[word]) for word in "abcdef")
     sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()"
     sessions += " AND backend_type = 'client backend' AND backend_start > %s"
@@ -136,6 +148,7 @@ def test_waiting_requests_share_one_connection(connection, background):
     served = background(asyncio.run, serve())
     wait_until(lambda: len(waiting) > len(jobs), "all requests wait")
     wait_until(lambda: connection.execute(sessions, since).fetchone() == (1,), "one is left")
+    connection.execute(sessions.replace("count(*)", "pg_terminate_backend(pid, 60000)"), since)
     operations.purge(purged)
     run_jobs()
 

@@ -48,3 +48,15 @@ def test_a_job_completes_although_its_text_is_refused(processes, connection):
         connection.execute("ALTER TABLE hidden RENAME TO pgjobs_output")
 
     assert worker.output().count("rejected the output") == 1
+
+
+def test_text_that_the_encoding_lacks_is_escaped(processes, connection):
+    check = "CONSTRAINT latin1 CHECK (convert_to(text, 'LATIN1') IS NOT NULL)"
+    connection.execute(f"ALTER TABLE pgjobs_output ADD {check}")
+    try:
+        job = jobs.says.enqueue(words=["5 €"])
+        processes.worker("--until-empty").wait()
+    finally:
+        connection.execute("ALTER TABLE pgjobs_output DROP CONSTRAINT latin1")
+
+    assert job.read_output().text == r"5 \u20ac"

@@ -84,7 +84,7 @@ def report(connection, job, wait=HOUR):
         (90, [90, "90", b" 90\r\n", "20, 90", "1m30s", timedelta(seconds=90)]),
         (90, ["Sun, 06 Jan 2030 12:01:30 GMT", "Sunday, 06-Jan-30 12:01:30 GMT"]),
         (90, ["Sun Jan  6 12:01:30 2030", "2030-01-06T13:01:30+01:00"]),
-        (90, [NOON + timedelta(seconds=90), NOON.timestamp() + 90]),
+        (90, [NOON + timedelta(seconds=90), NOON.timestamp() + 90, NOON.timestamp() * 1e3 + 9e4]),
         (1.5, [1.5, "1.5", timedelta(seconds=1.5)]),
         (1, [0, "0", "-5", "20ms", -HOUR, "Sun, 06 Nov 1994 08:49:37 GMT"]),
         (3600, ["86400", "9" * 30, 48 * HOUR, "Fri, 31 Dec 9999 23:59:59 GMT"]),

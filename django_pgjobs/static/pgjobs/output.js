@@ -34,6 +34,7 @@ class JobOutput extends HTMLElement {
     if (output.text) text.append(output.text);
     this.querySelector("[data-cut]").hidden = !output.is_cut;
     this.setAttribute("position", output.position);
+    this.dataset.status = output.status;
     if (output.is_finished) {
       this.#stop();
       this.dispatchEvent(new Event("pgjobs:finished", { bubbles: true }));
