@@ -152,6 +152,11 @@ def escaped(text: str) -> str:
     return text.encode("utf-8", "backslashreplace").decode().replace("\x00", "\\x00")
 
 
+def as_ascii(text: str) -> str:
+    """Escape all but ASCII characters, for a database that is not UTF-8."""
+    return text.encode("ascii", "backslashreplace").decode()
+
+
 def _shortened(text: str, limit: int) -> str:
     if len(text) <= limit:
         return text

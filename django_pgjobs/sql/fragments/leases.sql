@@ -6,6 +6,9 @@ AND @job.fence_token = @claim.fence_token
 AND @job.locked_by = @worker
 AND @job.status = 'running'
 
+-- find_owned(claim, worker): the job that passes the fencing check. LIMIT keeps it a lookup by id.
+(SELECT owned.id, owned.tenant_id, owned.claims FROM jobs_active AS owned WHERE @is_owned_by(owned, @claim, @worker) LIMIT 1)
+
 -- clear_lease(): the assignments that take a job from its worker.
 locked_by = NULL,
 locked_at = NULL,

@@ -4,7 +4,7 @@
 
 -- earlier_output(job): the rows from before the latest of a job's `claims`, with `is_kept`.
 (
-    SELECT piece.claim, piece.number, piece.step, piece.in_step, piece.is_cut, piece.text,
+    SELECT piece.ctid AS address, piece.claim, piece.number, piece.step, piece.in_step, piece.is_cut, piece.text,
         bool_or(piece.in_step OR piece.is_closed) OVER (PARTITION BY piece.claim, piece.step, piece.in_step)
             AND (piece.step = 0 OR (@claims_by_position(@job) -> piece.step::text)::integer <= piece.claim) IS TRUE AS is_kept
     FROM pgjobs_output AS piece
@@ -14,6 +14,3 @@
 
 -- claims_by_position(job): the claim that finished each step. Positions have no index, so a join would be quadratic.
 (SELECT jsonb_object_agg(step.position, step.claim) FROM pgjobs_steps AS step WHERE step.job_id = @job.id AND step.result IS NOT NULL)
-
--- find_owned(claim, worker): the job that passes the fencing check. LIMIT keeps it a lookup by id.
-(SELECT owned.id, owned.tenant_id, owned.claims FROM jobs_active AS owned WHERE @is_owned_by(owned, @claim, @worker) LIMIT 1)

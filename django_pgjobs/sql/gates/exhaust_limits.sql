@@ -30,7 +30,7 @@ FROM unnest(
     %(gates)s::text[],
     %(durations)s::interval[]
 ) AS given (id, fence_token, gate, duration)
-CROSS JOIN LATERAL (SELECT FROM jobs_active WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text) LIMIT 1) AS owned
+CROSS JOIN LATERAL @find_owned(given, %(worker_id)s::text) AS job
 CROSS JOIN LATERAL (SELECT statement_timestamp() + given.duration AS at) AS ends
 LEFT JOIN LATERAL (
     SELECT report.used_at, report.cost

@@ -8,7 +8,7 @@
 -- Locks   the deleted rows, until commit.
 -- Index   jobs_active_pkey, pgjobs_output_pkey, pgjobs_steps_pkey
 WITH pieces AS MATERIALIZED (
-    SELECT given.id, given.fence_token, earlier.claim, earlier.number, earlier.step, earlier.in_step, earlier.is_kept,
+    SELECT given.fence_token, earlier.address, earlier.step, earlier.in_step, earlier.is_kept,
         length(earlier.text) + earlier.is_cut::integer AS size
     FROM @given_claims()
     CROSS JOIN LATERAL @find_owned(given, %(worker_id)s::text) AS job
@@ -16,8 +16,7 @@ WITH pieces AS MATERIALIZED (
 ),
 deleted AS (
     DELETE FROM pgjobs_output AS gone
-    WHERE gone.job_id = ANY (%(ids)s::bigint[])
-        AND (gone.job_id, gone.claim, gone.number) IN (SELECT id, claim, number FROM pieces WHERE NOT is_kept)
+    WHERE gone.ctid = ANY (ARRAY(SELECT pieces.address FROM pieces WHERE NOT pieces.is_kept))
 )
 SELECT pieces.fence_token,
     sum(pieces.size) AS size,

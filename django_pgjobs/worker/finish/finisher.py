@@ -18,6 +18,7 @@ import psycopg
 from psycopg import errors
 
 from ...definitions.arguments.payloads import encode_unkept
+from ...definitions.attempts.errors import as_ascii
 from ...states import JobStatus, Outcome
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
@@ -351,8 +352,8 @@ class Finisher(ServiceThread):
 
 def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     """Return an outcome with its texts in ASCII, for a database that is not UTF-8."""
-    texts = {
-        name: text.encode("ascii", "backslashreplace").decode()
+    texts: dict[str, Any] = {
+        name: as_ascii(text)
         for name in ("error_class", "error_message", "traceback", "log")
         if (text := getattr(outcome, name, None))
     }

@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 import psycopg
 from psycopg.errors import InsufficientPrivilege, UndefinedTable, UntranslatableCharacter
 
-from ...definitions.attempts.errors import escaped
+from ...definitions.attempts.errors import as_ascii, escaped
 from ...definitions.attempts.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
@@ -140,11 +140,7 @@ class OutputWriter:
         try:
             append_output(self._session.connection, pieces, worker_id=self._worker_id)
         except UntranslatableCharacter:
-            # The database is not UTF-8.
-            pieces = [
-                replace(one, text=one.text.encode("ascii", "backslashreplace").decode())
-                for one in pieces
-            ]
+            pieces = [replace(one, text=as_ascii(one.text)) for one in pieces]
             append_output(self._session.connection, pieces, worker_id=self._worker_id)
 
     def _give_up(self, error: psycopg.Error) -> None:
