@@ -169,6 +169,18 @@ def is_test_run() -> bool:
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
+def is_in_hub() -> bool:
+    """Return whether this is the event loop of gevent or eventlet, which can't wait."""
+    greenlet = sys.modules.get("greenlet")
+    # A hub is never a thread's first greenlet, and asking for it there would create one.
+    if greenlet is None or (current := greenlet.getcurrent()).parent is None:
+        return False
+    gevent, eventlet = sys.modules.get("gevent.hub"), sys.modules.get("eventlet.hubs")
+    if gevent and isinstance(current, gevent.Hub):
+        return True
+    return bool(eventlet and current is eventlet.get_hub().greenlet)
+
+
 def call_blocking(function: Callable[[], T]) -> T:
     """Call a function that runs queries, even from a coroutine, where it commits at once."""
     try:

@@ -37,6 +37,7 @@ WORKER_NAMES: Final = CLIENT_NAMES | {
     "celery.app:trace": (
         "build_tracer setup_worker_optimizations reset_worker_optimizations LOG_RECEIVED"
     ),
+    "celery.concurrency.asynpool:AsynPool": "on_partial_read process_flush_queues",
     "celery.worker.request:Request": "_payload _context _announce_revoked _already_cancelled",
     "celery.worker:state": "revoked revoked_stamps active_requests should_stop should_terminate",
 }
@@ -302,6 +303,24 @@ def keep_sent_tasks(pool: Any) -> None:
         results.update({key: one for key, one in sent.items() if not one.ready()})
 
     pool.flush = flush_unsent
+
+
+def prevent_resending(pool: Any) -> None:
+    """Keep a started prefork pool from running a task again after it has killed its child.
+
+    The pool resends a task that a dead child hasn't accepted. But if the child dies while the pool
+    is replacing another one, its acceptance may still be unread.
+    """
+    if not (pool.uses_semaphore and pool.flush):
+        return
+    children = pool._pool
+    resend_unless_accepted = children.on_partial_read
+
+    def read_first(result: Any, child: Any) -> None:
+        children.process_flush_queues(child)
+        resend_unless_accepted(result, child)
+
+    children.on_partial_read = read_first
 
 
 def delivery_tag_in(args: Any) -> str:

@@ -28,7 +28,7 @@ from ..store.celery_results import (
     save_result,
 )
 from .bookkeeping import connection_outside_transaction, joined_connection
-from .connections import call_blocking, call_retrying
+from .connections import call_blocking, call_retrying, is_in_hub
 from .uncommitted import UncommittedKeys
 
 T = TypeVar("T")
@@ -85,6 +85,10 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
         request: Context | None = None,
         **kwargs: Any,
     ) -> Any:
+        if state == states.RETRY and is_in_hub():
+            # A cold shutdown's signal handler is cancelling tasks, and an error would spare the
+            # rest. The end of the job decides the task's state.
+            return result
         # Celery's version reads the state first, and then may overwrite a concurrent success.
         meta = self._get_result_meta(result, state, traceback, request)
         expires = self.app.conf.get("result_failure_expires") if state == states.FAILURE else None

@@ -64,6 +64,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         reached = wait_for_schemas(self._worker.served, is_stopped=internals.is_worker_stopping)
         if self._running is None:
             internals.keep_sent_tasks(parent.pool)
+            internals.prevent_resending(parent.pool)
             self._running = ExitStack()
             self._start_threads(parent.app, reached, self._running)
 

@@ -151,7 +151,8 @@ class _OnDemand:
     def ensure_running(self) -> None:
         """Start the thread if it has ended. Call this after adding work."""
         with self._lock:
-            if self._thread is None or not self._thread.is_alive():
+            # Under gevent, is_alive() would yield in the middle of Celery's cold shutdown.
+            if self._thread not in threading.enumerate():
                 self._thread = threading.Thread(target=self._run, name="pgjobs-bus", daemon=True)
                 self._thread.start()
 

@@ -6,6 +6,7 @@ import json
 import os
 import signal
 from contextlib import contextmanager
+from itertools import product
 
 import celery
 import psycopg
@@ -53,29 +54,53 @@ def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
     assert not JobWorker.objects.exists()
 
 
-@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+@pytest.mark.parametrize(
+    ("pool", "place"), [("prefork", None), *product(["gevent", "eventlet"], ["hub", "greenlet"])]
+)
 def test_a_cold_shutdown_requeues_only_tasks_with_acks_late(
-    processes, start, events, tmp_path, pool
+    processes, start, events, tmp_path, *, pool, place
 ):
-    if pool == "gevent" and celery.VERSION < (5, 7):
-        pytest.skip("Celery stores task states in a signal handler, where gevent can't wait.")
-    worker = start("--concurrency=2", "--pool", pool)
-    early, _ = hang(events)
+    if place and celery.VERSION < (5, 6):
+        pytest.skip("A cold shutdown of a green pool needs Celery 5.6.")
+    worker = start(
+        "--concurrency=3", "--pool", pool, "-E", f"--include={__package__}.cold_shutdown"
+    )
+    early = [hang(events)[0] for _ in range(2)]
     late = tasks.gated_late.delay(str(tmp_path / "gate"))
     wait_until(lambda: events("gated"), "the task starts")
     wait_until(lambda: tasks.app.control.ping(limit=1), "the worker has seen it start")
 
-    worker.send(signal.SIGQUIT)
+    if place:
+        tasks.app.control.broadcast("quit_in", {"place": place})
+    else:
+        worker.send(signal.SIGQUIT)
     worker.wait()
 
     assert (job_of(late).status, job_of(late).attempt, late.ready()) == ("pending", 0, False)
-    assert ended(early).status == "dead"
+    assert [ended(one).status for one in early] == ["dead"] * 2
     (tmp_path / "gate").touch()
     start("--pool=solo")
-    assert isinstance(error_of(early), WorkerLostError)
+    assert [type(error_of(one)) for one in early] == [WorkerLostError] * 2
     assert ended(late).status == "completed"
     processes.wait_until_empty()
-    assert (len(events("hang")), len(events("errback"))) == (1, 1)
+    assert (len(events("hang")), len(events("errback"))) == (2, 2)
+
+
+def test_a_task_runs_once_if_its_child_dies_along_with_another(processes, start, events, tmp_path):
+    configure(processes, worker_lost_wait=0.1)
+    worker = start("--concurrency=2", f"--include={__package__}.second_death")
+    _, first = hang(events)
+    (tmp_path / "gate").touch()
+    ended(tasks.gated.delay(str(tmp_path / "gate")))
+    os.kill(events("gated")[0][0], signal.SIGSTOP)
+    crashing = tasks.crash.delay()
+    processes._wait_for_line(worker, f"[{crashing.id}] received")
+    wait_until(lambda: tasks.app.control.ping(limit=1), "the pool has sent the task")
+
+    os.kill(first, signal.SIGKILL)
+
+    assert isinstance(error_of(crashing), WorkerLostError)
+    assert (ended(crashing).status, len(events("crash"))) == ("dead", 1)
 
 
 def test_it_outlasts_an_outage_longer_than_the_lease(processes, start, events, conninfo, tmp_path):
