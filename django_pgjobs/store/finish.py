@@ -228,9 +228,10 @@ def _or(value: timedelta | None, default: timedelta) -> timedelta:
     return default if value is None else value
 
 
-def _fence_params(
+def fence_params(
     keys: Collection[tuple[JobId, FenceToken]], worker_id: WorkerId
 ) -> dict[str, Any]:
+    """Return the parameters of the fencing check for a worker's attempts."""
     ids, tokens = [job_id for job_id, _ in keys], [token for _, token in keys]
     return {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}
 
@@ -242,7 +243,7 @@ def resolve_attempts(
     worker_id: WorkerId,
 ) -> list[EndedJob]:
     """Return the jobs whose outcome is recorded after all. See sql/finish/resolve_attempts.sql."""
-    params = _fence_params(attempts, worker_id)
+    params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/resolve_attempts", params, EndedJob)
 
 
@@ -250,7 +251,7 @@ def find_force_stopped(
     connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
 ) -> list[FenceToken]:
     """Return the attempts that were force stopped. See sql/finish/find_force_stopped.sql."""
-    params = _fence_params(attempts, worker_id)
+    params = fence_params(attempts, worker_id)
     return fetch_values(connection, "finish/find_force_stopped", params)
 
 
@@ -270,7 +271,7 @@ def renew_leases(
 ) -> list[Renewal]:
     """Extend leases, except ``stalled`` ones, which expire. See sql/finish/renew_leases.sql."""
     extends = [fence_token not in stalled for _, fence_token in attempts]
-    params = _fence_params(attempts, worker_id) | {"extends": extends, "lease": lease, "now": now}
+    params = fence_params(attempts, worker_id) | {"extends": extends, "lease": lease, "now": now}
     return fetch_rows(connection, "finish/renew_leases", params, Renewal)
 
 
@@ -281,7 +282,7 @@ def report_progress(
     worker_id: WorkerId,
 ) -> list[FenceToken]:
     """Store the progress of handlers, given as JSON text. See sql/finish/report_progress.sql."""
-    params = _fence_params(progress, worker_id) | {"progress": list(progress.values())}
+    params = fence_params(progress, worker_id) | {"progress": list(progress.values())}
     return fetch_values(connection, "finish/report_progress", params)
 
 
@@ -292,5 +293,5 @@ def check_leases(
     worker_id: WorkerId,
 ) -> list[Renewal]:
     """Return the attempts that need attention. See sql/finish/check_leases.sql."""
-    params = _fence_params(attempts, worker_id)
+    params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/check_leases", params, Renewal)

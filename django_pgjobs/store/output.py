@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from .execute import Executor, WorkerId, execute, fetch_rows, fetch_values
+from .finish import fence_params
 
 #: For each statement. With hundreds, its estimated cost would make the server compile it.
 _READERS: Final = 100
@@ -65,8 +66,7 @@ def resume_output(
     connection: Executor, attempts: Sequence[tuple[int, int]], *, worker_id: WorkerId
 ) -> list[KeptOutput]:
     """Prepare for the first text of later attempts. See sql/output/resume_output.sql."""
-    ids, tokens = map(list, zip(*attempts, strict=True))
-    params = {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}
+    params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "output/resume_output", params, KeptOutput)
 
 
