@@ -139,6 +139,21 @@ class TestJobs:
 
         assert outcomes() == ["completed"] * 2
 
+    @pytest.mark.parametrize(("tokens", "hours"), [(2, 21), (4, 21), (5, 22), (99, 23)])
+    def test_a_costly_job_is_told_when_enough_of_the_rate_is_free(self, declare, tokens, hours):
+        @declare(name="tests.ask", limits=[Limit("api", per_day=10, cost="tokens")])
+        def ask(tokens):
+            pass
+
+        for _ in range(3):
+            ask.enqueue(3)
+            run_jobs()
+            advance("55 min")
+        job = ask.enqueue(tokens)
+
+        assert outcomes() == []
+        assert f"frees up in {hours} h" in " ".join(diagnose(job.id).reasons)
+
     def test_a_frozen_clock_applies(self, caller):
         with time_machine.travel(datetime.now(UTC), tick=False) as clock:
             caller(30).enqueue()

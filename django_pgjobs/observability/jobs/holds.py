@@ -114,7 +114,8 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
     limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
-    free = read_limit_capacity(connection, LIMIT + gate)
+    spare = max(0, limit.uses - (job.held_cost or 1)) if limit and limit.uses else 0
+    free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
     if free is not None and free.exhausted_for:
         return _explain_exhaustion(job, gate, now, free.exhausted_for)
     shortage = None if limit is None or free is None else _shortage(job, limit, free)

@@ -27,7 +27,7 @@ class LimitCapacity:
     Attributes:
         seats: free concurrency permits; None if concurrency is unlimited.
         uses: how many more jobs may start in this period; None if the rate is unlimited.
-        opens_in: the time until an earlier start stops counting against the rate, or None.
+        opens_in: the time until enough earlier starts stop counting against the rate, or None.
         inside: up to 10 running jobs that hold a permit.
         exhausted_for: the time left if a job has reported it as exhausted, or None.
     """
@@ -57,9 +57,10 @@ def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
     return fetch_rows(connection, "observe/count_waiting", {"limit": limit}, HeldJobs)
 
 
-def read_limit_capacity(connection: Executor, gate: str) -> LimitCapacity | None:
+def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> LimitCapacity | None:
     """Return the free capacity of a limit. See sql/observe/read_limit_capacity.sql."""
-    found = fetch_rows(connection, "observe/read_limit_capacity", {"gate": gate}, LimitCapacity)
+    params = {"gate": gate, "spare": spare}
+    found = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
     return found[0] if found else None
 
 
