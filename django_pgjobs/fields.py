@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import json
 from collections.abc import Sequence
 from datetime import timedelta
 from decimal import Decimal
@@ -18,11 +19,13 @@ from .states import JobStatus
 if TYPE_CHECKING:
     # Generic for the type checker only.
     TextField = models.CharField[Any, Any]
+    TextBase = models.TextField[Any, Any]
     ListField = models.Field[Any, Any]
     InstantBase = models.DateTimeField[Any, Any]
     IntervalBase = models.DurationField[Any, Any]
 else:
     TextField = models.CharField
+    TextBase = models.TextField
     ListField = models.Field
     InstantBase = models.DateTimeField
     IntervalBase = models.DurationField
@@ -80,6 +83,24 @@ class IntervalField(IntervalBase):
     def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
         name, _, args, kwargs = super().deconstruct()
         return name, "django.db.models.DurationField", args, kwargs
+
+
+class VerbatimField(TextBase):
+    """Text that ``dumpdata`` quotes, because XML strips whitespace and has no control codes."""
+
+    def value_to_string(self, obj: models.Model) -> str:
+        return json.dumps(self.value_from_object(obj))
+
+    def to_python(self, value: Any) -> Any:
+        return json.loads(value)
+
+    def get_prep_value(self, value: Any) -> Any:
+        """Return the text as it is. The base class would call ``to_python``."""
+        return value
+
+    def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
+        name, _, args, kwargs = super().deconstruct()
+        return name, "django.db.models.TextField", args, kwargs
 
 
 class ArrayColumn(ListField):

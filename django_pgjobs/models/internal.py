@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from django.db import models
 
-from ..fields import JobStatusField, TextListField
+from ..fields import JobStatusField, TextListField, VerbatimField
 from .manager import AliasManager
 
 
@@ -277,7 +277,7 @@ class OutputPiece(InternalModel):
     in_step = models.BooleanField()
     is_closed = models.BooleanField()
     is_cut = models.BooleanField()
-    text = models.TextField()
+    text = VerbatimField()
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_output"

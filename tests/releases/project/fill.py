@@ -168,6 +168,8 @@ def fill():
         fill_format_3()
     if jobs.HAS_FORMAT_4:
         fill_format_4()
+    if jobs.HAS_FORMAT_8:
+        enqueue(jobs.write_letter, "letter")
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
         "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"

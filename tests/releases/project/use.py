@@ -12,7 +12,7 @@ from fill import sql
 def read(ids):
     from django.contrib.auth.models import User
     from django.test import Client
-    from payroll.jobs import DETAILS
+    from payroll.jobs import DETAILS, LETTER
     from payroll.tasks import app
 
     from django_pgjobs import get_job
@@ -27,6 +27,8 @@ def read(ids):
     if "approval" in ids:
         assert app.AsyncResult("counted").result == 30
         assert CronSchedule.objects.get(name="audit").cron_expression == "@every 3640d"
+    if "letter" in ids:
+        assert get_job(ids["letter"]).read_output().text == LETTER
 
     client = Client()
     client.force_login(User.objects.get(username="operator"))

@@ -15,6 +15,8 @@ from django_pgjobs import Breaker, JobContext, Retry, Snooze, job
 HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
 HAS_FORMAT_3 = hasattr(JobContext, "step")
 HAS_FORMAT_4 = hasattr(JobContext, "uid")
+HAS_FORMAT_8 = hasattr(JobContext, "write")
+LETTER = " Dear Zoë,\r\n\x1b[1m<b>3100.50 €</b> \n"
 LATER = timedelta(hours=1)
 DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
 
@@ -120,3 +122,10 @@ if HAS_FORMAT_4:
             context.step("card", by_card)
         except ValueError as error:
             note(f"{label} to {context.receive('account').value}, card {error}")
+
+
+if HAS_FORMAT_8:
+
+    @job
+    def write_letter(context: JobContext, *, label: str):
+        context.write(LETTER)
