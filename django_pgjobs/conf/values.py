@@ -198,7 +198,8 @@ class PgJobsSettings:
     alert_emails: tuple[str, ...] = ()
     #: URL of a Slack-compatible webhook that gets the same alerts.
     alert_webhook_url: str | None = dataclasses.field(default=None, repr=False)
-    #: URL that is requested once a minute while maintenance runs, for an outside monitor.
+    #: URL that is requested while maintenance runs, for an outside monitor: once a minute with
+    #: the default ``ALERT_INTERVAL``.
     alert_heartbeat_url: str | None = dataclasses.field(default=None, repr=False)
     #: URL of the admin's home page, for the site's name and the link in alerts. Defaults to
     #: HTTPS on the first domain in ``ALLOWED_HOSTS``.

@@ -20,7 +20,7 @@ from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.administer import find_expiring_jobs
 from ..store.execute import JobId
 from .durations import local_time
-from .jobs.holds import Hold, explain_job_pause, find_hold, span
+from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, span
 from .jobs.obstacles import (
     Snapshot,
     describe_workers,
@@ -228,6 +228,8 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
     if not job.held_by:
         return [], None
     hold = find_hold(snapshot.connection, job, snapshot.now)
+    if snapshot.ahead:
+        hold = behind_others(hold, job)
     reasons = [hold.in_words(is_short=snapshot.is_limited), *find_ahead(snapshot, job)]
     return [*reasons, *_find_lack_of_maintenance(snapshot, hold)], hold.job_id
 

@@ -147,7 +147,7 @@ METRICS: Final[dict[str, Metric]] = {
     "pgjobs_maintenance_alive": Metric("Whether a maintenance process is the leader."),
     "pgjobs_expired_leases": Metric("Running jobs whose lease has expired but is not yet reaped."),
     "pgjobs_overdue_jobs": Metric("Jobs that are due but have not become pending, up to 1,000."),
-    "pgjobs_late_schedules": Metric("Schedules that are overdue or cannot fire, up to 10."),
+    "pgjobs_late_schedules": Metric("Schedules that are overdue or cannot fire, up to 1,000."),
     "pgjobs_default_partition_rows": Metric(
         "History rows in a DEFAULT partition instead of a daily one, up to 1,000 per table."
     ),

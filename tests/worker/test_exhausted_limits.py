@@ -65,6 +65,15 @@ def caller(declare):
     return declare_caller
 
 
+@pytest.fixture
+def ask(declare):
+    @declare(name="tests.ask", limits=[Limit("api", per_day=10, cost="tokens")])
+    def ask(tokens):
+        pass
+
+    return ask
+
+
 def outcomes():
     return [run.outcome for run in run_jobs()]
 
@@ -140,11 +149,7 @@ class TestJobs:
         assert outcomes() == ["completed"] * 2
 
     @pytest.mark.parametrize(("tokens", "hours"), [(2, 21), (4, 21), (5, 22), (99, 23)])
-    def test_a_costly_job_is_told_when_enough_of_the_rate_is_free(self, declare, tokens, hours):
-        @declare(name="tests.ask", limits=[Limit("api", per_day=10, cost="tokens")])
-        def ask(tokens):
-            pass
-
+    def test_a_costly_job_is_told_when_enough_of_the_rate_is_free(self, ask, tokens, hours):
         for _ in range(3):
             ask.enqueue(3)
             run_jobs()
@@ -153,6 +158,23 @@ class TestJobs:
 
         assert outcomes() == []
         assert f"frees up in {hours} h" in " ".join(diagnose(job.id).reasons)
+
+    @pytest.mark.parametrize(("cost", "wait"), [(5, "resume in"), (6, "frees up in 24 h")])
+    def test_the_longer_of_two_waits_is_reported(self, caller, cost, wait):
+        job = caller(HOUR, limits=[Limit("api", per_day=10, cost=cost)]).enqueue()
+        run_jobs()
+        run_jobs()
+
+        assert wait in diagnose(job.id).reasons[0]
+
+    def test_a_cheap_job_behind_a_costly_one_is_not_told_that_its_wait_is_over(self, ask):
+        for tokens in (8, 5, 1):
+            job = ask.enqueue(tokens)
+            run_jobs()
+
+        reason = diagnose(job.id).reasons[0]
+        assert "is blocked by limit 'api'" in reason
+        assert "go first" in reason
 
     def test_a_frozen_clock_applies(self, caller):
         with time_machine.travel(datetime.now(UTC), tick=False) as clock:

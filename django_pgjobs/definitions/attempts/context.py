@@ -217,7 +217,7 @@ class JobContext(BaseJobContext):
         A dependency on a batch returns all of its jobs. Each access queries the job history.
 
         Raises:
-            LookupError: One of the jobs has been deleted from the history.
+            LookupError: One of the jobs was redriven and hasn't finished, or has been deleted.
         """
         with on_shard(self.database):
             return parents_of(self.id)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -35,7 +35,7 @@ class Hold:
         reason: a one-sentence explanation.
         details: what to do about it. It describes state that all tenants share.
         job_id: the job that has to finish first, if any.
-        is_over: nothing blocks the job anymore, and it will be unblocked within seconds.
+        is_over: nothing blocks the job anymore, and it will be unblocked in its turn.
     """
 
     reason: str
@@ -52,6 +52,16 @@ def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
     """Return the reason why a job is blocked."""
     prefix, name = split_gate(str(job.held_by))
     return _FINDERS[prefix](connection, job, name, now)
+
+
+def behind_others(hold: Hold, job: ActiveJob) -> Hold:
+    """Amend the hold of a job that isn't first in line: a limit's free capacity isn't its own."""
+    prefix, gate = split_gate(str(job.held_by))
+    if prefix != LIMIT:
+        return hold
+    order = _("The jobs ahead of it go first, which adds to its wait.")
+    reason = _blocked_by_limit(job, gate) if hold.is_over else hold.reason
+    return replace(hold, reason=reason, details=f"{hold.details} {order}".lstrip())
 
 
 def reason_of(breaker: Breaker | BreakerState) -> str:
@@ -116,13 +126,19 @@ def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
     limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
     spare = max(0, limit.uses - (job.held_cost or 1)) if limit and limit.uses else 0
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
-    if free is not None and free.exhausted_for:
-        return _explain_exhaustion(job, gate, now, free.exhausted_for)
     shortage = None if limit is None or free is None else _shortage(job, limit, free)
+    if free is not None and free.exhausted_for:
+        hold = _explain_exhaustion(job, gate, now, free.exhausted_for)
+        if shortage and free.opens_in and free.opens_in > free.exhausted_for:
+            return replace(hold, details=shortage)
+        return hold
     if shortage is None:
         return _over(job, _("limit '%(name)s'") % {"name": gate})
-    text = _("Job #%(job)d is blocked by limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
-    return Hold(text, shortage)
+    return Hold(_blocked_by_limit(job, gate), shortage)
+
+
+def _blocked_by_limit(job: ActiveJob, gate: str) -> str:
+    return _("Job #%(job)d is blocked by limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
 
 
 def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, left: timedelta) -> Hold:
