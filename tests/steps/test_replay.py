@@ -401,6 +401,7 @@ def test_concurrent_steps_finish_despite_failures_and_waits(declare, calls, gath
     assert len(finish(job)) == 1
     # The branches of the first attempt may start in any order.
     assert (job.status, sorted(calls[:3]), calls[3:]) == ("completed", ["a", "b", "c"], ["c"])
+    assert calls.index("a") < calls.index("b")
 
 
 def test_concurrent_failures_are_raised_in_the_order_of_the_calls(declare, calls):
