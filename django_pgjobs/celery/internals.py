@@ -287,15 +287,19 @@ def slots_of(consumer: Any) -> int:
     return int(pool.num_processes if pool.active and not pool.is_green else pool.limit)
 
 
+def _is_async_prefork(pool: Any) -> bool:
+    return bool(pool.uses_semaphore and pool.flush)
+
+
 def keep_sent_tasks(pool: Any) -> None:
     """Make a started prefork pool wait for every task that it has sent to a child.
 
     At a shutdown it forgets those that aren't accepted yet, although they run. Their outcomes
     would be lost, and each child would wait 30 seconds for its result to be read.
     """
-    if not (pool.uses_semaphore and (flush := pool.flush)):
+    if not _is_async_prefork(pool):
         return
-    results = pool._pool._cache
+    flush, results = pool.flush, pool._pool._cache
 
     def flush_unsent() -> None:
         sent = {key: one for key, one in results.items() if one._write_to}
@@ -311,7 +315,7 @@ def prevent_resending(pool: Any) -> None:
     The pool resends a task that a dead child hasn't accepted. But if the child dies while the pool
     is replacing another one, its acceptance may still be unread.
     """
-    if not (pool.uses_semaphore and pool.flush):
+    if not _is_async_prefork(pool):
         return
     children = pool._pool
     resend_unless_accepted = children.on_partial_read
