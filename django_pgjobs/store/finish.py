@@ -228,7 +228,9 @@ def _or(value: timedelta | None, default: timedelta) -> timedelta:
     return default if value is None else value
 
 
-def fence_params(keys: Collection[tuple[int, int]], worker_id: WorkerId) -> dict[str, Any]:
+def fence_params(
+    keys: Collection[tuple[JobId, FenceToken]], worker_id: WorkerId
+) -> dict[str, Any]:
     """Return the parameters of the fencing check for a worker's attempts."""
     ids, tokens = [job_id for job_id, _ in keys], [token for _, token in keys]
     return {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from .execute import Executor, WorkerId, execute, fetch_rows, fetch_values
+from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
 from .finish import fence_params
 
 #: For each statement. With hundreds, its estimated cost would make the server compile it.
@@ -37,7 +37,7 @@ class KeptOutput:
         closed: the positions of the steps after which the handler's own text is already stored.
     """
 
-    fence_token: int
+    fence_token: FenceToken
     size: int
     closed: list[int]
 
@@ -63,7 +63,7 @@ def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: Wo
 
 
 def resume_output(
-    connection: Executor, attempts: Sequence[tuple[int, int]], *, worker_id: WorkerId
+    connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
 ) -> list[KeptOutput]:
     """Prepare for the first text of later attempts. See sql/output/resume_output.sql."""
     params = fence_params(attempts, worker_id)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, Protocol
 
+from ...store.execute import FenceToken, JobId
+
 #: The size limit of a job's output, in characters.
 MAX_OUTPUT: Final = 1_000_000
 
@@ -39,7 +41,7 @@ class Output:
     """What one attempt writes. ``key`` is the job's id and the fencing token."""
 
     def __init__(self, sink: OutputSink, key: tuple[int, int], claims: int) -> None:
-        self.key, self.claims = key, claims
+        self.key, self.claims = (JobId(key[0]), FenceToken(key[1])), claims
         self._sink = sink
         self._open: set[Section] = set()
         self._writes = self._flushed = 0
