@@ -129,6 +129,9 @@ class PgJobsSettings:
     listen: bool = True
     #: Alias for LISTEN: a direct connection to ``DATABASE`` that bypasses its pooler.
     listen_database: str | None = None
+    #: Whether every pooler in front of the job tables is in session mode, so that workers may
+    #: prepare statements and set session parameters through it.
+    session_pooling: bool = False
     #: Whether a busy worker resets and reuses its handlers' database sessions when
     #: ``CONN_MAX_AGE`` is 0. If False, each job opens a new connection.
     reuse_connections: bool = True
