@@ -59,6 +59,9 @@ class PgJobsSettings:
     #: Dotted paths of modules that declare jobs, besides each app's ``jobs`` and ``tasks``. Every
     #: process imports them at startup.
     job_modules: tuple[str, ...] = ()
+    #: Whether to import the job modules in this app's ``ready()`` instead of after the last app's,
+    #: for circular imports that work only if a job module is imported first.
+    import_jobs_early: bool = False
     #: Queue for jobs that do not declare one.
     default_queue: str = "default"
     #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
