@@ -35,6 +35,7 @@ from ..definitions.attempts.middleware import GetResult
 from ..definitions.attempts.uids import UID
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
+from ..job_columns import ENQUEUED, fields_of
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
@@ -122,9 +123,7 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
         .filter(pk=context.id)
         .annotate(queue=F("queue_name"))
     )
-    row: Any = rows.values(
-        *_SENT, "expires_at", "idempotency_key", "group_key", "batch_id"
-    ).first()
+    row: Any = rows.values(*fields_of(ENQUEUED), "expires_at", "batch_id").first()
     if row is None:
         return None
     # Each delivery of a message gets a new id.

@@ -18,6 +18,7 @@ from ..definitions.arguments.payloads import encode_payload
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..exceptions import PayloadNotStored, StorageUnavailable
+from ..job_columns import DECLARED, fields_of
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
@@ -45,6 +46,7 @@ from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
+_DECLARED: Final = fields_of(DECLARED)
 
 _Scope = Callable[[], AbstractContextManager[None]]
 
@@ -74,13 +76,14 @@ def new_job(
     # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(
         definition.name,
-        options.queue or definition.queue or conf.default_queue,
+        conf.default_queue,
         tenant,
-        definition.priority if options.priority is None else options.priority,
+        0,
         payload,
         definition.payload_version,
-        options.max_attempts or definition.max_attempts or conf.default_max_attempts,
+        conf.default_max_attempts,
     )
+    _override_defaults(job, definition, options)
     job.scheduled_at = aware(options.at) if options.at else None
     job.delay = options.delay
     if isinstance(options.expires, timedelta):
@@ -105,6 +108,14 @@ def new_job(
     if (order := order_of(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
     return job
+
+
+def _override_defaults(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
+    for name in _DECLARED:
+        if (value := getattr(options, name)) is None:
+            value = getattr(definition, name)
+        if value is not None:
+            setattr(job, name, value)
 
 
 def _offloaded(payload: str, definition: JobDefinition) -> str:

@@ -8,6 +8,14 @@ comment line of each gives its name and parameters::
 
 A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expansion is
 textual, so the planner sees the same statement as if it had been written out.
+
+The paths of ``job_columns.py`` are column lists, which a statement uses like ``*``::
+
+    @KEPT                       id, job_name, …
+    job.@KEPT                   job.id, job.job_name, …
+    job.@KEPT EXCLUDE (id)      job.job_name, …
+    @ENQUEUED_PARAMETERS        %(job_name)s::text, …
+    @ENQUEUED_ARRAYS            %(job_name)s::text[], …
 """
 
 from __future__ import annotations
@@ -19,6 +27,7 @@ from importlib.resources import files
 from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
+from ..job_columns import ENQUEUED, FIRED, Path, columns_of
 from ..states import SETTLE, SUPERSEDED_BY, SUSPECT_AFTER
 
 FOLDER: Final = "fragments"
@@ -27,7 +36,19 @@ _SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
 _USE: Final = re.compile(r"@(\w+)\(")
 _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
+_COLUMN_LIST: Final = re.compile(
+    rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(Path.__members__)})\b(?: EXCLUDE \((.*?)\))?"
+)
+
+
+def _placeholders(path: Path, suffix: str = "") -> str:
+    return ", ".join(f"%({column.field})s::{column.type}{suffix}" for column in columns_of(path))
+
+
 _CONSTANTS: Final = {
+    "ENQUEUED_PARAMETERS": _placeholders(ENQUEUED),
+    "ENQUEUED_ARRAYS": _placeholders(ENQUEUED, "[]"),
+    "FIRED_ARRAYS": _placeholders(FIRED, "[]"),
     "SETTLE": f"'{SETTLE}'",
     "SUPERSEDED_BY": f"'{SUPERSEDED_BY}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
@@ -67,7 +88,8 @@ def expand(source: str, **arguments: str) -> str:
     """Return SQL without its comments, and with its fragments written out."""
     values = _CONSTANTS | arguments
     lines = [line for line in source.splitlines() if not line.lstrip().startswith("--")]
-    text = _PARAMETER.sub(lambda name: values[name[1]], "\n".join(lines).strip())
+    text = _COLUMN_LIST.sub(_list_columns, "\n".join(lines).strip())
+    text = _PARAMETER.sub(lambda name: values[name[1]], text)
     while use := _USE.search(text):
         parameters, body = fragments()[use[1]]
         given, end = _read_arguments(text, use.end())
@@ -76,6 +98,14 @@ def expand(source: str, **arguments: str) -> str:
         indentation = line.removesuffix(line.lstrip())
         text = text[: use.start()] + body.replace("\n", f"\n{indentation}") + text[end:]
     return text
+
+
+def _list_columns(use: re.Match[str]) -> str:
+    row, path, excluded = use.groups(default="")
+    names = [column.name for column in columns_of(Path[path])]
+    for name in re.findall(r"\w+", excluded):
+        names.remove(name)
+    return ", ".join(row + name for name in names)
 
 
 def _read_arguments(text: str, start: int) -> tuple[list[str], int]:

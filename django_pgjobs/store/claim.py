@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
@@ -19,49 +19,7 @@ from .execute import (
     fetch_values,
     run,
 )
-
-
-@dataclass(slots=True)
-class ClaimedJob:
-    """A job that a worker has claimed. ``payload`` and ``meta`` are JSON text.
-
-    Attributes:
-        losses: How many processes were lost with the job in flight since its last clean attempt.
-        refused_by: The open circuit breaker that keeps the job from starting.
-        waited_ms: How long the job had been due when it was claimed.
-        created_us: When it was enqueued, in microseconds since 1970.
-        is_capped: Its tenant has a cap, so another job can start when this attempt ends.
-        gates: The gates that the end of this attempt can open: its limits, its group, and itself.
-        breaker: Its circuit breaker, if that is a keyed one.
-        is_watched: The keyed breaker counts successes too, not only failures.
-        shard: The alias of its database, if the project has shards.
-        is_probing_all: Its outcome also counts for the breaker without the key.
-    """
-
-    id: JobId
-    job_name: str
-    tenant_id: int
-    queue_name: str
-    priority: int
-    claim_order: int
-    fence_token: FenceToken
-    attempt: int
-    max_attempts: int
-    claims: int
-    payload: str = field(repr=False)
-    payload_version: int
-    meta: str | None = field(repr=False)
-    losses: int = 0
-    group_key: str | None = None
-    refused_by: str | None = None
-    waited_ms: int = 0
-    created_us: int = 0
-    is_capped: bool = False
-    gates: Sequence[str] = ()
-    breaker: str | None = None
-    is_watched: bool = False
-    shard: str | None = None
-    is_probing_all: bool = False
+from .job_rows import ClaimedJob as ClaimedJob  # noqa: PLC0414
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,9 +69,6 @@ class Staged:
 
     staged: int
     next_due: timedelta | None
-
-
-_JOB_COLUMNS = 18
 
 
 def tenants_walked(limit: int) -> int:
@@ -292,11 +247,12 @@ def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None)
 def _read(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:
     """Split a claim's rows into its jobs and the summary of its walk."""
     jobs, seen = [], ()
+    width = len(ClaimedJob.__match_args__)
     for row in rows:
         if row[0] is None:
-            seen = row[_JOB_COLUMNS:]
+            seen = row[width:]
         else:
-            jobs.append(ClaimedJob(*row[:_JOB_COLUMNS]))
+            jobs.append(ClaimedJob(*row[:width]))
     # RETURNING has no order.
     jobs.sort(key=_urgency)
     return jobs, seen

@@ -3,24 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from operator import attrgetter
 from typing import Any, Final
 
 from ..gate_names import DEBOUNCE, KEY
+from ..job_columns import ENQUEUED, columns_of
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
 from .execute import Executor, JobId, fetch_rows, fetch_value, run
-from .gates.dependencies import Dependency
+from .job_rows import WRITTEN
+from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
+from .job_rows import NewJob as NewJob  # noqa: PLC0414
 
 # Private columns come last, because an error quotes the first hundred characters of a line.
-_COPY: Final = (
-    "/* pgjobs copy_jobs */ COPY jobs_active (id, epoch, tenant_id, created_at, scheduled_at, "
-    "expires_at, status, max_attempts, priority, priority_worth, payload_version, job_name, "
-    "queue_name, group_key, meta, payload) FROM STDIN"
+_COPIED: Final = sorted(
+    (
+        column
+        for column in columns_of(ENQUEUED)
+        if column.name not in {"payload", "idempotency_key"}
+    ),
+    key=attrgetter("is_private"),
 )
+_COPY: Final = (
+    "/* pgjobs copy_jobs */ COPY jobs_active (id, epoch, created_at, scheduled_at, expires_at, "
+    f"status, priority_worth, {', '.join(column.name for column in _COPIED)}, payload) FROM STDIN"
+)
+_copied_values: Final = attrgetter(*(column.field for column in _COPIED))
+_all_but_payload: Final = attrgetter(*(name for name in WRITTEN if name != "payload"))
 
 #: Lines per write. The server processes them while the next ones are built.
 _LINES_AT_ONCE: Final = 100
@@ -29,83 +41,6 @@ _LINES_AT_ONCE: Final = 100
 _ROWS_AT_ONCE: Final = 1_000
 
 _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KeyPolicy:
-    """Deduplication policy for jobs with the same key, beyond returning an unfinished one.
-
-    Attributes:
-        period: how long after its enqueue a job holds its key, even if it has finished.
-        replaces: a job that hasn't started gets the new job's arguments.
-        postpones: it gets the new job's start time too.
-        at_most: the longest that it can be postponed, counted from its enqueue.
-        is_until_begun: a job releases its key when it starts.
-        if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
-    """
-
-    period: timedelta = timedelta(0)
-    replaces: bool = False
-    postpones: bool = False
-    at_most: timedelta | None = None
-    is_until_begun: bool = False
-    if_started: str = "enqueue"
-
-
-# Not frozen: that doubles the construction time, and a bulk insert makes thousands.
-@dataclass(slots=True)
-class NewJob:
-    """A job that is about to be written: validated and encoded."""
-
-    job_name: str
-    queue: str
-    tenant_id: int
-    priority: int
-    # Left out of repr(), so that no log and no error page shows them.
-    payload: str = field(repr=False)
-    payload_version: int
-    max_attempts: int
-    scheduled_at: datetime | None = None
-    delay: timedelta | None = None
-    expires_at: datetime | None = None
-    expires_in: timedelta | None = None
-    idempotency_key: str | None = None
-    group_key: str | None = None
-    meta: str | None = field(default=None, repr=False)
-    batch_id: int | None = None
-    dependencies: tuple[Dependency, ...] = ()
-    key_policy: KeyPolicy | None = None
-    #: Its key, if other unfinished jobs may have it too, so that it isn't in the unique index.
-    shared_key: str | None = None
-    #: From ``reserve_ids``; None for the next one.
-    id: JobId | None = None
-    #: A batch that the same call creates: its own, or a parent that has members, all of them new.
-    new_batch_id: int | None = None
-    #: Only its ``unique_for`` key is taken. The same call inserts the job later.
-    is_reservation: bool = False
-
-    @property
-    def is_debounced(self) -> bool:
-        """True if its definition has ``debounce``."""
-        return self.key_policy is not None and self.key_policy.is_until_begun
-
-    @property
-    def is_linked(self) -> bool:
-        """True if other statements have to follow that of the job itself."""
-        return bool(self.batch_id or self.dependencies)
-
-    @property
-    def is_plain(self) -> bool:
-        """True if ``enqueue_plain_job`` can insert it."""
-        return (
-            self.priority == 0
-            and self.scheduled_at is None
-            and self.delay is None
-            and self.expires_at is None
-            and self.expires_in is None
-            and self.idempotency_key is None
-            and self.group_key is None
-        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,23 +118,9 @@ def enqueue_job_and_wake(
 
 def params_of(job: NewJob) -> dict[str, Any]:
     """Return a job as the parameters of a statement that writes it."""
-    return {
-        "job_name": job.job_name,
-        "queue": job.queue,
-        "tenant_id": job.tenant_id,
-        "priority": job.priority,
-        "payload": job.payload,
-        "payload_version": job.payload_version,
-        "max_attempts": job.max_attempts,
-        "scheduled_at": job.scheduled_at,
-        "delay": job.delay,
-        "expires_at": job.expires_at,
-        "expires_in": job.expires_in,
-        "idempotency_key": job.idempotency_key,
-        "key_gate": job.idempotency_key and key_gate(job),
-        "group_key": job.group_key,
-        "meta": job.meta,
-    }
+    params = {name: getattr(job, name) for name in WRITTEN}
+    params["key_gate"] = job.idempotency_key and key_gate(job)
+    return params
 
 
 def enqueue_jobs(
@@ -208,20 +129,7 @@ def enqueue_jobs(
     """Write many jobs in one statement. See sql/enqueue/enqueue_jobs.sql."""
     params = {
         "ids": None if ids is None else list(ids),
-        "job_names": [job.job_name for job in jobs],
-        "queues": [job.queue for job in jobs],
-        "tenant_ids": [job.tenant_id for job in jobs],
-        "priorities": [job.priority for job in jobs],
-        "payloads": [job.payload for job in jobs],
-        "payload_versions": [job.payload_version for job in jobs],
-        "max_attempts": [job.max_attempts for job in jobs],
-        "scheduled_at": [job.scheduled_at for job in jobs],
-        "delays": [job.delay for job in jobs],
-        "expires_at": [job.expires_at for job in jobs],
-        "expires_in": [job.expires_in for job in jobs],
-        "idempotency_keys": [job.idempotency_key for job in jobs],
-        "group_keys": [job.group_key for job in jobs],
-        "metas": [job.meta for job in jobs],
+        **{name: list(map(attrgetter(name), jobs)) for name in WRITTEN},
     }
     return fetch_rows(connection, "enqueue/enqueue_jobs", params, WrittenJob)
 
@@ -286,11 +194,6 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
     return reserved.ids
 
 
-_all_but_payload: Final = attrgetter(
-    *(one.name for one in fields(NewJob) if one.name not in {"payload", "shared_key"})
-)
-
-
 def _middle_of_line(job: NewJob, reserved: ReservedIds, priority_worth: int) -> str:
     """Return the columns between id and payload, in COPY's text format."""
     # The server's clock, as reserve_ids read it, decides what is due.
@@ -298,22 +201,8 @@ def _middle_of_line(job: NewJob, reserved: ReservedIds, priority_worth: int) -> 
     due = job.scheduled_at or (now + job.delay if job.delay else now)
     expires_at = job.expires_at or (due + job.expires_in if job.expires_in else None)
     status = JobStatus.SCHEDULED if due > now else JobStatus.PENDING
-    columns = (
-        reserved.epoch,
-        job.tenant_id,
-        now,
-        due,
-        expires_at,
-        status.value,
-        job.max_attempts,
-        job.priority,
-        priority_worth,
-        job.payload_version,
-        job.job_name,
-        job.queue,
-        job.group_key,
-        job.meta,
-    )
+    computed = (reserved.epoch, now, due, expires_at, status.value, priority_worth)
+    columns = computed + _copied_values(job)
     # Strings stay as they are: str() of an enum member would be its name.
     texts = (value if isinstance(value, str | None) else str(value) for value in columns)
     return "\t".join(r"\N" if text is None else _escaped(text) for text in texts)

@@ -7,8 +7,10 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
+from ..job_columns import FIRED, fields_of
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .gates.admission import assign_positions
+from .job_rows import Firing as Firing  # noqa: PLC0414
 from .keys import release_keys
 
 
@@ -36,30 +38,6 @@ class DueSchedule:
     queued_slot_at: datetime | None
     last_job_id: JobId | None
     now: datetime
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Firing:
-    """A job to enqueue for a scheduled time.
-
-    ``queue``, ``priority`` and ``max_attempts`` apply only if the schedule does not set its own.
-
-    Attributes:
-        slot_at: the scheduled time; None for a manual run.
-        jitter: how long to delay the job's start.
-        idempotency_key: the job's key, if any. The caller has checked that it is free.
-        meta: JSON text.
-    """
-
-    schedule_id: int
-    slot_at: datetime | None
-    jitter: timedelta = timedelta(0)
-    queue: str
-    priority: int
-    max_attempts: int
-    group_key: str | None = None
-    idempotency_key: str | None = None
-    meta: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,18 +137,13 @@ def fire_slots(
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
         "jitters": [firing.jitter for firing in firings],
-        "queues": [firing.queue for firing in firings],
-        "priorities": [firing.priority for firing in firings],
-        "max_attempts": [firing.max_attempts for firing in firings],
-        "group_keys": [firing.group_key for firing in firings],
-        "idempotency_keys": [firing.idempotency_key for firing in firings],
-        "metas": [firing.meta for firing in firings],
+        **{name: [getattr(firing, name) for firing in firings] for name in fields_of(FIRED)},
         "now": now,
     }
-    if any(params["idempotency_keys"]) and (expired := find_expired_slots(connection, firings)):
+    if any(params["idempotency_key"]) and (expired := find_expired_slots(connection, firings)):
         release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
-    if any(params["group_keys"]):
+    if any(params["group_key"]):
         assign_positions(connection, sorted(slot.job_id for slot in fired))
     return fired
 

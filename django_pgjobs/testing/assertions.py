@@ -20,6 +20,7 @@ from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
+from ..job_columns import COLUMNS
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
@@ -148,13 +149,7 @@ def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     options = request.options
     expires = options.expires
     columns = {
-        "queue_name": options.queue,
-        "priority": options.priority,
-        "max_attempts": options.max_attempts,
-        "tenant_id": options.tenant,
-        "group_key": options.group,
-        "batch_id": options.batch,
-        "idempotency_key": options.idempotency_key,
+        **{column.name: getattr(options, column.option) for column in COLUMNS if column.option},
         "scheduled_at": _instant(options.at, options.delay, F("created_at")),
         "expires_at": _instant(expires, expires, F("scheduled_at")),
         "meta__tags__contains": list(options.tags) or None,

@@ -17,6 +17,7 @@ from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.output import OutputSink
 from ..definitions.definition import JobDefinition
+from ..job_columns import CONTEXT, columns_of
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
@@ -167,6 +168,9 @@ class Attempt:
         return self.job.losses >= SUSPECT_AFTER
 
 
+_IN_CONTEXT = [(column.field, column.name) for column in columns_of(CONTEXT)]
+
+
 def context_of(
     job: ClaimedJob,
     worker_id: WorkerId,
@@ -177,16 +181,9 @@ def context_of(
 ) -> JobContext:
     """Return the context that the job's handler receives."""
     kind = ChunkedJob if is_chunked else JobContext
-    return kind(
+    context = kind(
         id=job.id,
         name=job.job_name,
-        queue=job.queue_name,
-        priority=job.priority,
-        tenant_id=job.tenant_id,
-        attempt=job.attempt,
-        max_attempts=job.max_attempts,
-        claims=job.claims,
-        payload_version=job.payload_version,
         worker_id=worker_id,
         _fence_token=job.fence_token,
         _created_us=job.created_us,
@@ -196,6 +193,9 @@ def context_of(
         _stopping=stopping,
         _sink=sink,
     )
+    for attribute, name in _IN_CONTEXT:
+        setattr(context, attribute, getattr(job, name))
+    return context
 
 
 class AttemptsInFlight:

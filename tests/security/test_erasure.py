@@ -23,6 +23,7 @@ from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
+from django_pgjobs.job_columns import COLUMNS
 from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.models.steps import JobCursor
@@ -83,7 +84,7 @@ NAMES = re.findall(
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
     "owner paused_by problem queue_name queues release state stopped tenants timezone "
     "wanted wants job_batches.outsiders job_workers.slots watched watcher_id worker_id",
-)
+) + [column.name for column in COLUMNS if column.is_name]
 
 
 @pytest.mark.slow

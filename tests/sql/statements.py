@@ -57,7 +57,9 @@ class StatementFile:
     @cached_property
     def documented(self) -> dict[str, str]:
         matches = (re.match(r"-- ([a-z_]+) {2,}(\w+(?:\[\])?)", line) for line in self.header)
-        return {match[1]: match[2] for match in matches if match}
+        listed = expand(" ".join(line[3:] for line in self.header if line.startswith("-- @")))
+        named = {match[1]: match[2] for match in matches if match}
+        return named | dict(PLACEHOLDER.findall(listed))
 
     @cached_property
     def placeholders(self) -> dict[str, set[str | None]]:

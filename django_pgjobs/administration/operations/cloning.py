@@ -19,6 +19,7 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
+from ...job_columns import CLONED, columns_of
 from ...models.jobs import ActiveJob, CompletedJob, find_job
 from ...producer.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue_copy
@@ -93,13 +94,8 @@ def _converted_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
 def _options_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     meta = job.meta or {}
     definition = registry.load(job.job_name)
-    has_own_group = definition is not None and definition.group_by
-    return {
-        "queue": job.queue_name,
-        "priority": job.priority,
-        "tenant": job.tenant_id,
-        "tags": meta.get("tags", ()),
-        "meta": decode_stored(meta.get("data")),
-        # With group_by, the group is derived from the arguments.
-        "group": None if has_own_group else job.group_key,
-    }
+    options = {column.option: getattr(job, column.name) for column in columns_of(CLONED)}
+    if definition is not None and definition.group_by:
+        # The group is derived from the arguments.
+        del options["group"]
+    return options | {"tags": meta.get("tags", ()), "meta": decode_stored(meta.get("data"))}

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
+from ...job_columns import DECLARED, fields_of
 from ...store.schedules import Firing
 from ..arguments.dict_order import KEY_ORDER, order_of
 from ..arguments.encryption import encrypted_names
@@ -80,16 +81,18 @@ def firing_of(
     own = [schedule for schedule in declared if schedule.name == schedule_name]
     if own and definition and (order := _declared_order(own, definition, payload)):
         meta[KEY_ORDER] = order
+    options: dict[str, Any] = {"priority": 0, **asdict(defaults)}
+    for name in fields_of(DECLARED) if definition else ():
+        if (value := getattr(definition, name)) is not None:
+            options[name] = value
     return Firing(
         schedule_id=schedule_id,
         slot_at=slot,
         jitter=jitter,
-        queue=(definition and definition.queue) or defaults.queue,
-        priority=definition.priority if definition else 0,
-        max_attempts=(definition and definition.max_attempts) or defaults.max_attempts,
         group_key=definition.group_of(payload) if definition else None,
         idempotency_key=_key_of(definition, payload),
         meta=encode(meta),
+        **options,
     )
 
 

@@ -63,26 +63,15 @@ free AS MATERIALIZED (
 -- keeps both, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents.
 -- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone.
 returned AS (
-    INSERT INTO jobs_active (id, @new_job_columns(), batch_id, claims, generation, losses)
-    SELECT found.id,
+    INSERT INTO jobs_active (@REDRIVEN, @queueing_columns(), idempotency_key, meta, generation, losses)
+    SELECT found.@REDRIVEN,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
-        found.tenant_id,
-        found.created_at,
         CASE WHEN found.is_early THEN found.scheduled_at ELSE statement_timestamp() END,
         CASE WHEN found.is_early OR found.is_dependent THEN found.expires_at END,
         CASE WHEN found.is_early THEN 'scheduled' ELSE 'pending' END::job_status,
-        found.max_attempts,
-        found.priority,
         @priority_worth(found.queue_name),
-        found.payload_version,
-        found.job_name,
-        found.queue_name,
         @redriven_key(found),
-        found.group_key,
-        found.payload,
         @overruling(found, found.meta - 'former_key' - 'expired_key' - 'outages' - 'prepaid'),
-        found.batch_id,
-        found.claims,
         found.generation + 1,
         CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END
     FROM found

@@ -19,10 +19,9 @@ SET status = 'running',
     priority = job.priority
 WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
     AND job.locked_at IS NULL
-RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
-    job.fence_token, greatest(job.attempt, 1) AS attempt, job.max_attempts, job.claims,
+RETURNING job.@CLAIMED EXCLUDE (attempt, payload, meta),
+    greatest(job.attempt, 1) AS attempt,
     job.payload::text AS payload,
-    job.payload_version, job.losses, job.group_key,
     -- The pause or circuit breaker that keeps the job from starting. Both are read once per claim.
     coalesce(
         (
@@ -51,7 +50,4 @@ RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job
     @microseconds(job.created_at) AS created_us
 
 -- claimed_columns(): the columns of mark_running, in the order of ClaimedJob.
-claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority,
-claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims,
-claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key,
-claimed.refused_by, claimed.waited_ms, claimed.created_us
+claimed.@CLAIMED, claimed.refused_by, claimed.waited_ms, claimed.created_us

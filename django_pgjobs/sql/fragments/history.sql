@@ -1,21 +1,13 @@
 -- The move of a job from jobs_active to the history, and the record of its attempts.
 
 -- kept_columns(job): the columns that a job takes along to the history.
-@job.id, @job.tenant_id, @job.job_name, @job.queue_name, @job.priority,
-@job.created_at, @job.scheduled_at, @job.expires_at, @job.started_at,
-@job.fence_token, @job.locked_by, @job.locked_at,
-@job.attempt, @job.max_attempts, @job.claims, @job.generation,
-@job.idempotency_key, @job.group_key, @job.batch_id, @job.payload, @job.payload_version, @job.meta
+@job.@KEPT
 
 -- move_to_history(jobs): insert the rows that the statement has deleted from jobs_active.
 -- They have kept_columns, and the columns of their outcome that are selected below. Follow this with
 -- RETURNING after_end, so that the end of a job and its consequences commit together.
 INSERT INTO jobs_completed (
-    id, tenant_id, job_name, queue_name, priority,
-    created_at, scheduled_at, expires_at, started_at,
-    fence_token, locked_by, locked_at,
-    attempt, max_attempts, claims, generation,
-    idempotency_key, group_key, batch_id, payload, payload_version, meta,
+    @KEPT,
     status, completed_at, error_class, error_message, fingerprint, result, log
 )
 SELECT @kept_columns(@jobs),

@@ -31,6 +31,5 @@ coalesce(
     70368744177664
 )::bigint
 
--- new_job_columns(): the columns that an enqueue with all options writes, apart from the id.
-epoch, tenant_id, created_at, scheduled_at, expires_at, status, max_attempts, priority, priority_worth,
-payload_version, job_name, queue_name, idempotency_key, group_key, payload, meta
+-- queueing_columns(): the columns that place a job in its queue, which each insert computes.
+epoch, scheduled_at, expires_at, status, priority_worth

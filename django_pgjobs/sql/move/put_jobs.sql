@@ -29,15 +29,8 @@ noted AS (
 -- Limits, groups and breakers are checked again when a job is claimed here. Due jobs become pending
 -- immediately, because the stager's scan may start after their due time.
 active AS (
-    INSERT INTO jobs_active (
-        id, tenant_id, created_at, scheduled_at, expires_at, started_at, attempt, max_attempts, claims,
-        generation, priority_worth, priority, payload_version, losses, cancel_reason, job_name, queue_name,
-        group_key, batch_id, held_cost, payload, meta, advanced_at, epoch, idempotency_key, held_by, status
-    )
-    SELECT (job).id, (job).tenant_id, (job).created_at, (job).scheduled_at, (job).expires_at, (job).started_at,
-        (job).attempt, (job).max_attempts, (job).claims, (job).generation, (job).priority_worth, (job).priority,
-        (job).payload_version, (job).losses, (job).cancel_reason, (job).job_name, (job).queue_name,
-        (job).group_key, (job).batch_id, (job).held_cost, (job).payload, (job).meta, (job).advanced_at,
+    INSERT INTO jobs_active (@MOVED, epoch, idempotency_key, held_by, status)
+    SELECT (job).@MOVED,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         CASE WHEN NOT arrived.is_twin THEN (job).idempotency_key END,
         CASE WHEN arrived.has_parents THEN (job).held_by END,

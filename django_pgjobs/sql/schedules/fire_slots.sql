@@ -4,15 +4,10 @@
 -- schedule_ids      bigint[]
 -- slots             timestamptz[]  the scheduled times; null for a manual run, which is due now
 -- jitters           interval[]     how long to delay the job's start
--- queues            text[]         used if the schedule sets none
--- priorities        smallint[]     likewise
--- max_attempts      int[]          likewise
--- group_keys        text[]
--- idempotency_keys  text[]         the caller has checked that they are free
--- metas             jsonb[]
+-- @FIRED_ARRAYS
 -- now               timestamptz    null for the server's clock; only tests pass a value
 --
--- The caller has locked the schedules.
+-- The caller has locked the schedules, and has checked that the idempotency keys are free.
 --
 -- Returns `schedule_id`, `job_id`, `queue_name` and `is_pending` of each scheduled time that fired.
 -- Locks   only the new rows.
@@ -25,35 +20,14 @@ WITH given AS MATERIALIZED (
         ) AS slot_at,
         CASE WHEN slots.slot_at IS NULL THEN 'manual' ELSE 'slot' END AS kind,
         slots.jitter,
-        slots.queue_name,
-        slots.priority,
-        slots.max_attempts,
-        slots.group_key,
-        slots.idempotency_key,
-        slots.meta,
+        slots.@FIRED,
         slots.position
     FROM unnest(
         %(schedule_ids)s::bigint[],
         %(slots)s::timestamptz[],
         %(jitters)s::interval[],
-        %(queues)s::text[],
-        %(priorities)s::smallint[],
-        %(max_attempts)s::integer[],
-        %(group_keys)s::text[],
-        %(idempotency_keys)s::text[],
-        %(metas)s::jsonb[]
-    ) WITH ORDINALITY AS slots (
-        schedule_id,
-        slot_at,
-        jitter,
-        queue_name,
-        priority,
-        max_attempts,
-        group_key,
-        idempotency_key,
-        meta,
-        position
-    )
+        @FIRED_ARRAYS
+    ) WITH ORDINALITY AS slots (schedule_id, slot_at, jitter, @FIRED, position)
 ),
 -- The unique key of cron_runs keeps two processes from firing the same scheduled time, whatever their clocks say.
 recorded AS (
@@ -77,11 +51,22 @@ recorded AS (
 ),
 -- Options that the schedule does not set come from the job's definition.
 enqueued AS (
-    INSERT INTO jobs_active (id, @new_job_columns())
+    INSERT INTO jobs_active (
+        id, job_name, tenant_id, payload, payload_version, queue_name, priority, max_attempts,
+        @FIRED EXCLUDE (queue_name, priority, max_attempts),
+        created_at, @queueing_columns()
+    )
     SELECT recorded.job_id,
-        (SELECT jobs_epoch.last_value FROM jobs_epoch),
+        cron_schedules.job_name,
         cron_schedules.tenant_id,
+        cron_schedules.payload,
+        cron_schedules.payload_version,
+        coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name),
+        coalesce(cron_schedules.priority, given.priority),
+        coalesce(cron_schedules.max_attempts, given.max_attempts),
+        given.@FIRED EXCLUDE (queue_name, priority, max_attempts),
         statement_timestamp(),
+        (SELECT jobs_epoch.last_value FROM jobs_epoch),
         given.slot_at + given.jitter,
         given.slot_at + given.jitter + cron_schedules.expires,
         CASE
@@ -89,16 +74,7 @@ enqueued AS (
                 THEN 'scheduled'
             ELSE 'pending'
         END::job_status,
-        coalesce(cron_schedules.max_attempts, given.max_attempts),
-        coalesce(cron_schedules.priority, given.priority),
-        @priority_worth(coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name)),
-        cron_schedules.payload_version,
-        cron_schedules.job_name,
-        coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name),
-        given.idempotency_key,
-        given.group_key,
-        cron_schedules.payload,
-        given.meta
+        @priority_worth(coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name))
     FROM recorded
     JOIN given ON given.schedule_id = recorded.schedule_id
         AND given.slot_at = recorded.slot_at

@@ -1,0 +1,136 @@
+"""The columns of ``jobs_active`` and ``jobs_completed``, and the paths that carry each of them.
+
+Statements take their column lists from here: ``job.@KEPT`` is ``job.id, job.job_name, …``.
+A statement spells out only the columns that it computes.
+"""
+
+from __future__ import annotations
+
+from enum import Flag, auto
+from functools import cache
+from typing import Final, NamedTuple
+
+
+class Path(Flag):
+    """A way for a value to get from one place to another unchanged."""
+
+    #: From ``using()``, or else from ``@job``, to the ``NewJob``.
+    DECLARED = auto()
+    #: From a ``NewJob`` to its row.
+    ENQUEUED = auto()
+    #: From a schedule's ``Firing`` to the row of its job.
+    FIRED = auto()
+    #: From the row to a ``ClaimedJob``, whose fields are in the order of this list.
+    CLAIMED = auto()
+    #: From the ``ClaimedJob`` to the handler's ``JobContext``.
+    CONTEXT = auto()
+    #: From ``jobs_active`` to the history, however the job ends.
+    KEPT = auto()
+    #: From the history back to ``jobs_active``.
+    REDRIVEN = auto()
+    #: To ``jobs_active`` on another shard. The history moves with all its columns.
+    MOVED = auto()
+    #: From a job to its clone.
+    CLONED = auto()
+    #: From a job to its ``on_failure`` hook. ``pgjobs_after_end`` spells these out.
+    INHERITED = auto()
+
+
+DECLARED, ENQUEUED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLONED, INHERITED = Path
+
+#: The job has the same value wherever its row is.
+LASTING: Final = KEPT | REDRIVEN | MOVED
+#: A value that the producer gives to the worker.
+GIVEN: Final = ENQUEUED | CLAIMED | LASTING
+#: An option of both ``@job`` and ``using()``.
+OPTION: Final = GIVEN | DECLARED | FIRED | CONTEXT
+
+
+class Column(NamedTuple):
+    """A column of one or both job tables.
+
+    Attributes:
+        option: the argument of ``using()`` that is stored in it as it is.
+        is_name: it holds text that the code chooses, never personal data.
+    """
+
+    name: str
+    type: str
+    paths: Path = Path(0)
+    option: str = ""
+    is_name: bool = False
+
+    @property
+    def field(self) -> str:
+        """Its name in ``NewJob``, ``Firing`` and ``JobContext``, and as a parameter."""
+        return self.option if DECLARED in self.paths else self.name
+
+    @property
+    def is_private(self) -> bool:
+        """True if it may hold personal data."""
+        return self.type in {"text", "jsonb"} and not self.is_name
+
+
+COLUMNS: Final = (
+    Column("id", "bigint", CLAIMED | LASTING),
+    Column("job_name", "text", GIVEN, is_name=True),
+    Column("tenant_id", "bigint", GIVEN | CONTEXT | CLONED | INHERITED, option="tenant"),
+    Column("queue_name", "text", OPTION | CLONED, option="queue", is_name=True),
+    Column("priority", "smallint", OPTION | CLONED, option="priority"),
+    Column("claim_order", "bigint", CLAIMED),
+    Column("fence_token", "bigint", CLAIMED | KEPT),
+    Column("attempt", "integer", CLAIMED | CONTEXT | KEPT | MOVED),
+    # Not cloned: a rename or a worker may have overwritten the number that was asked for.
+    Column("max_attempts", "integer", OPTION, option="max_attempts"),
+    Column("claims", "integer", CLAIMED | CONTEXT | LASTING),
+    Column("payload", "jsonb", GIVEN),
+    Column("payload_version", "smallint", GIVEN | CONTEXT),
+    # A redrive, a clone and a hook each take some of its keys.
+    Column("meta", "jsonb", ENQUEUED | FIRED | CLAIMED | KEPT | MOVED),
+    Column("losses", "smallint", CLAIMED | MOVED),
+    Column("group_key", "text", GIVEN | FIRED | CLONED, option="group"),
+    # A redrive and a move first check that the key is free.
+    Column("idempotency_key", "text", ENQUEUED | FIRED | KEPT, option="idempotency_key"),
+    Column("batch_id", "bigint", LASTING, option="batch"),
+    Column("created_at", "timestamptz", LASTING),
+    Column("scheduled_at", "timestamptz", KEPT | MOVED),
+    Column("expires_at", "timestamptz", KEPT | MOVED),
+    Column("started_at", "timestamptz", KEPT | MOVED),
+    Column("generation", "integer", KEPT | MOVED),
+    Column("locked_by", "text", KEPT, is_name=True),
+    Column("locked_at", "timestamptz", KEPT),
+    Column("priority_worth", "bigint", MOVED),
+    Column("cancel_reason", "text", MOVED),
+    Column("held_cost", "integer", MOVED),
+    Column("advanced_at", "timestamptz", MOVED),
+    # Where the job is in its queue, which each path decides again.
+    Column("status", "job_status"),
+    Column("epoch", "bigint"),
+    Column("held_by", "text"),
+    # Only for one attempt.
+    Column("lease_expires", "timestamptz"),
+    Column("cancel_requested", "boolean"),
+    Column("is_probe", "boolean"),
+    Column("progress", "jsonb"),
+    Column("inspect_until", "timestamptz"),
+    Column("inspection", "jsonb"),
+    # Only in the history.
+    Column("completed_at", "timestamptz"),
+    Column("error_class", "text", is_name=True),
+    Column("error_message", "text"),
+    Column("fingerprint", "text", is_name=True),
+    Column("result", "jsonb"),
+    Column("log", "text"),
+)
+
+
+@cache
+def columns_of(path: Path) -> tuple[Column, ...]:
+    """Return the columns that a path carries."""
+    return tuple(column for column in COLUMNS if path in column.paths)
+
+
+@cache
+def fields_of(path: Path) -> tuple[str, ...]:
+    """Return the ``field`` of each column that a path carries."""
+    return tuple(column.field for column in columns_of(path))

@@ -1,0 +1,169 @@
+"""A job on its way into its row or out of it, with a field for each column of that path."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime, timedelta
+from operator import attrgetter
+from typing import Final
+
+from ..job_columns import ENQUEUED, fields_of
+from .execute import FenceToken, JobId
+from .gates.dependencies import Dependency
+
+#: The fields of a ``NewJob`` that its row is made from.
+WRITTEN: Final = (*fields_of(ENQUEUED), "scheduled_at", "delay", "expires_at", "expires_in")
+
+#: Those that ``enqueue_plain_job`` writes.
+_PLAIN: Final = {
+    "job_name",
+    "queue",
+    "tenant_id",
+    "payload",
+    "payload_version",
+    "max_attempts",
+    "meta",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyPolicy:
+    """Deduplication policy for jobs with the same key, beyond returning an unfinished one.
+
+    Attributes:
+        period: how long after its enqueue a job holds its key, even if it has finished.
+        replaces: a job that hasn't started gets the new job's arguments.
+        postpones: it gets the new job's start time too.
+        at_most: the longest that it can be postponed, counted from its enqueue.
+        is_until_begun: a job releases its key when it starts.
+        if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
+    """
+
+    period: timedelta = timedelta(0)
+    replaces: bool = False
+    postpones: bool = False
+    at_most: timedelta | None = None
+    is_until_begun: bool = False
+    if_started: str = "enqueue"
+
+
+# Not frozen: that doubles the construction time, and a bulk insert makes thousands.
+@dataclass(slots=True)
+class NewJob:
+    """A job that is about to be written: validated and encoded."""
+
+    job_name: str
+    queue: str
+    tenant_id: int
+    priority: int
+    # Left out of repr(), so that no log and no error page shows them.
+    payload: str = field(repr=False)
+    payload_version: int
+    max_attempts: int
+    scheduled_at: datetime | None = None
+    delay: timedelta | None = None
+    expires_at: datetime | None = None
+    expires_in: timedelta | None = None
+    idempotency_key: str | None = None
+    group_key: str | None = None
+    meta: str | None = field(default=None, repr=False)
+    batch_id: int | None = None
+    dependencies: tuple[Dependency, ...] = ()
+    key_policy: KeyPolicy | None = None
+    #: Its key, if other unfinished jobs may have it too, so that it isn't in the unique index.
+    shared_key: str | None = None
+    #: From ``reserve_ids``; None for the next one.
+    id: JobId | None = None
+    #: A batch that the same call creates: its own, or a parent that has members, all of them new.
+    new_batch_id: int | None = None
+    #: Only its ``unique_for`` key is taken. The same call inserts the job later.
+    is_reservation: bool = False
+
+    @property
+    def is_debounced(self) -> bool:
+        """True if its definition has ``debounce``."""
+        return self.key_policy is not None and self.key_policy.is_until_begun
+
+    @property
+    def is_linked(self) -> bool:
+        """True if other statements have to follow that of the job itself."""
+        return bool(self.batch_id or self.dependencies)
+
+    @property
+    def is_plain(self) -> bool:
+        """True if ``enqueue_plain_job`` can insert it."""
+        return bool(_options_of(self) == _NO_OPTIONS)
+
+
+_options_of: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
+_NO_OPTIONS: Final = _options_of(NewJob("", "", 0, 0, "", 1, 1))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Firing:
+    """A job to enqueue for a scheduled time.
+
+    ``queue``, ``priority`` and ``max_attempts`` apply only if the schedule does not set its own.
+
+    Attributes:
+        slot_at: the scheduled time; None for a manual run.
+        jitter: how long to delay the job's start.
+        idempotency_key: the job's key, if any. The caller has checked that it is free.
+        meta: JSON text.
+    """
+
+    schedule_id: int
+    slot_at: datetime | None
+    jitter: timedelta = timedelta(0)
+    queue: str
+    priority: int
+    max_attempts: int
+    group_key: str | None = None
+    idempotency_key: str | None = None
+    meta: str
+
+
+@dataclass(slots=True)
+class ClaimedJob:
+    """A job that a worker has claimed. ``payload`` and ``meta`` are JSON text.
+
+    Attributes:
+        losses: How many processes were lost with the job in flight since its last clean attempt.
+        refused_by: The open circuit breaker that keeps the job from starting.
+        waited_ms: How long the job had been due when it was claimed.
+        created_us: When it was enqueued, in microseconds since 1970.
+        is_capped: Its tenant has a cap, so another job can start when this attempt ends.
+        gates: The gates that the end of this attempt can open: its limits, its group, and itself.
+        breaker: Its circuit breaker, if that is a keyed one.
+        is_watched: The keyed breaker counts successes too, not only failures.
+        shard: The alias of its database, if the project has shards.
+        is_probing_all: Its outcome also counts for the breaker without the key.
+    """
+
+    id: JobId
+    job_name: str
+    tenant_id: int
+    queue_name: str
+    priority: int
+    claim_order: int
+    fence_token: FenceToken
+    attempt: int
+    max_attempts: int
+    claims: int
+    payload: str = field(repr=False)
+    payload_version: int
+    meta: str | None = field(repr=False)
+    losses: int = 0
+    group_key: str | None = None
+    refused_by: str | None = None
+    waited_ms: int = 0
+    created_us: int = 0
+    # A claim returns the fields above, in this order. The worker sets the others.
+    _: KW_ONLY
+    is_capped: bool = False
+    gates: Sequence[str] = ()
+    breaker: str | None = None
+    is_watched: bool = False
+    shard: str | None = None
+    is_probing_all: bool = False
