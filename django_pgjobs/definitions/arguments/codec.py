@@ -317,5 +317,6 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     SET: lambda items: set(_decode_items(items)),
     FROZENSET: lambda items: frozenset(_decode_items(items)),
     INT_KEYS: lambda items: {_read_key(key): from_json(item) for key, item in items.items()},
-    UNKEPT: lambda reason: None,
+    # The reason, or the result itself: see old_workers.guard_result.
+    UNKEPT: lambda content: from_json(content) if isinstance(content, list | dict) else None,
 }

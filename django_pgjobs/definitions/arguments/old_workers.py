@@ -3,6 +3,8 @@
 An unknown type tag is a permanent error to them, but they requeue a job whose encryption key they
 lack. So such values are stored with a *guard*, which looks like a value that is encrypted with a
 key that nobody has. Its key id, which they log, says what to do.
+
+A result can't wait for a newer reader, so its guard makes it look like one that wasn't stored.
 """
 
 from __future__ import annotations
@@ -11,8 +13,8 @@ import json
 import re
 from typing import Any, Final
 
-from .codec import COLLECTION_TAGS, split_tag
-from .payloads import encode
+from .codec import COLLECTION_TAGS, UNKEPT, split_tag
+from .payloads import encode, unkept_reason
 
 _KEY_ID: Final = "needs django-pgjobs 0.4"
 
@@ -30,6 +32,9 @@ def needs_guard(text: str) -> bool:
 
 def _has_new_tag(encoded: Any) -> bool:
     tag, content = split_tag(encoded)
+    if tag == UNKEPT:
+        # A guarded result, such as in the outcome that a workflow has waited for.
+        return False
     if isinstance(content, dict):
         content = list(content.values())
     return tag in COLLECTION_TAGS or (
@@ -47,6 +52,17 @@ def unguard_payload(payload: Any) -> Any:
     if isinstance(payload, dict) and payload.get(_NAME) == _GUARD:
         return {name: value for name, value in payload.items() if name != _NAME}
     return payload
+
+
+def guard_result(text: str) -> str:
+    """Enclose an encoded result, so that releases up to 0.6 read it as None."""
+    return f'{{"{UNKEPT}":{text}}}'
+
+
+def unguard_result(stored: Any) -> Any:
+    """Return a parsed result without its guard."""
+    tag, content = split_tag(stored)
+    return content if tag == UNKEPT and unkept_reason(stored) is None else stored
 
 
 def guard_value(stored: str, plain: str) -> str:

@@ -24,7 +24,7 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from ...parsing import short_repr
-from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, to_json
+from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, split_tag, to_json
 from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict, tuple, set, frozenset)
@@ -149,7 +149,8 @@ def encode_unkept(reason: str) -> str:
 
 def unkept_reason(stored: Any) -> str | None:
     """Return why a result was not stored, or None if ``stored`` is a real result."""
-    return stored[UNKEPT] if isinstance(stored, dict) and stored.keys() == {UNKEPT} else None
+    tag, content = split_tag(stored)
+    return content if tag == UNKEPT and isinstance(content, str) else None
 
 
 def encode_value(value: Any, name: str) -> str:

@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments
 from ...celery.messages import read_call, task_id_of
-from ...definitions.arguments.old_workers import unguard_value
+from ...definitions.arguments.old_workers import unguard_result, unguard_value
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -100,6 +100,7 @@ def _facts_of_history(history: JobHistory) -> dict[str, Any]:
 def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     details = {name: getattr(job, name, None) for name in (*names, "log")}
+    details["result"] = unguard_result(details["result"])
     if (task_id := task_id_of(job.meta)) is None:
         return details
     call = read_call(job.payload)

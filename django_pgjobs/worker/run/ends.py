@@ -31,6 +31,7 @@ from ..attempts import Attempt, Phase
 from ..watchdog import run_aside
 from .connection_cleanup import close_connections
 from .endings import classify, released
+from .legacy_results import adapt_result
 from .reporting import asend, log, prepare_report, send
 
 #: Seconds that an interrupted handler gets to send the signals in its own thread.
@@ -106,7 +107,8 @@ def success(attempt: Attempt, result: Any) -> Success:
     outcome = Success(job.id, job.fence_token, None)
     try:
         if result is not None:
-            outcome.result = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+            text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+            outcome.result = adapt_result(text, attempt.context.database)
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"

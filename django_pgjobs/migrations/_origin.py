@@ -1,0 +1,31 @@
+"""Record that a database was upgraded straight from 0.3 or earlier, skipping 0.4 to 0.6.
+
+That tells workers which release may still read their results. The record is a row of
+``django_migrations``, which workers can read even before their grants are renewed. Django ignores
+it, because no app has its label.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from django.db import connections
+
+#: The row's app and name.
+FROM_0_3: Final = ("django_pgjobs.origin", "0.3_or_earlier")
+
+_FIRST_OF_0_4: Final = "0016_unsynced_schedules"
+
+
+def record_origin(alias: str, plan: Sequence[tuple[Any, bool]]) -> None:
+    """Call this before ``migrate`` runs its plan, which may be interrupted."""
+    # A worker shouldn't pay for this import.
+    from django.db.migrations.recorder import MigrationRecorder  # noqa: PLC0415
+
+    is_backwards = {one.name: back for one, back in plan if one.app_label == "django_pgjobs"}
+    if _FIRST_OF_0_4 in is_backwards:
+        recorder = MigrationRecorder(connections[alias])
+        recorder.record_unapplied(*FROM_0_3)
+        if not is_backwards[_FIRST_OF_0_4] and "0001_initial" not in is_backwards:
+            recorder.record_applied(*FROM_0_3)
