@@ -17,6 +17,7 @@ from ...observability.database.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ...worker.process_changes import changing_logger
+from ...worker.role_checks import check_roles
 from ...worker.startup_checks import check_connections, check_schedules
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
 from ..preflight import wait_for_schemas
@@ -64,6 +65,7 @@ class Command(ServiceCommand):
 
 def _run_once(settings: PgJobsSettings) -> None:
     require_usable_schema(settings.database)
+    check_roles(settings, is_worker=False, maintains=True)
     check_schedules(settings.database)
     failed = Maintainer.from_settings(settings, registry).run_once()
     if failed:
@@ -94,6 +96,7 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
     if not first.is_stopping:
         for settings in reached:
             check_connections(settings)
+            check_roles(settings, is_worker=False, maintains=True)
             check_schedules(settings.database)
         run_in_thread(
             run,

@@ -12,6 +12,7 @@ from ...conf import PgJobsSettings
 from ...store.maintenance.database_state import DatabaseState, ServerState
 from .findings import Check, Finding
 from .live_checks import check_live
+from .role_checks import check_roles
 from .server_checks import check_server
 from .setup_checks import check_setup
 from .table_checks import check_tables
@@ -29,7 +30,7 @@ def examine(
     connection: psycopg.Connection[Any], state: DatabaseState, settings: PgJobsSettings
 ) -> list[Check]:
     """Return all checks: those of the freshly read ``state``, and the live ones."""
-    return [*check_database(state), *check_live(connection, settings)]
+    return [*check_database(state), *check_live(connection, settings), *check_roles(connection)]
 
 
 def examine_server(state: ServerState, error: str) -> list[Check]:

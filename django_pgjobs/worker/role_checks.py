@@ -1,0 +1,43 @@
+"""The startup check of database roles. It only warns, because most jobs run with stale grants."""
+
+from __future__ import annotations
+
+import logging
+
+import psycopg
+from django.utils import translation
+
+from ..administration.access.grants import explain_missing_policies, explain_stale_grants
+from ..conf import PgJobsSettings
+from ..store.connections.sessions import SessionOptions, connect
+from ..store.grants import may_maintain
+from .outages import describe
+
+logger = logging.getLogger("django_pgjobs")
+
+
+def check_roles(settings: PgJobsSettings, *, is_worker: bool, maintains: bool) -> None:
+    """Warn about missing grants and policies, and about a role that can't run maintenance."""
+    alias, options = settings.database, SessionOptions.from_settings(settings)
+    with_ddl = settings.maintenance_ddl is not False
+    try:
+        with connect(alias, "pgjobs start", options) as connection, translation.override(None):
+            problems = explain_stale_grants(connection, is_worker=is_worker)
+            problems += explain_missing_policies(connection)
+            if maintains and not may_maintain(connection, with_ddl=with_ddl):
+                problems.append(_explain_maintenance(is_worker=is_worker))
+    except psycopg.Error as error:
+        logger.warning("Could not check the database roles: %s", describe(error))
+        return
+    for problem, remedy in problems:
+        logger.warning("Database %r: %s %s", alias, problem, remedy)
+
+
+def _explain_maintenance(*, is_worker: bool) -> tuple[str, str]:
+    remedy = "Run manage.py pgjobs_maintain with the role that pgjobs_roles --maintenance sets up."
+    if is_worker:
+        remedy += (
+            " Start this worker without --maintain (embedded: maintains=False; Celery: the "
+            "transport option maintain=False)."
+        )
+    return "Maintenance needs the privileges of the tables' owner, which this role lacks.", remedy

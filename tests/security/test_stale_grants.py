@@ -1,0 +1,92 @@
+"""After an upgrade without ``pgjobs_roles``, processes start, and say what is missing."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from django_pgjobs.management.role_script import ROLES
+from django_pgjobs.observability.database.role_checks import check_roles
+from tests.fix_workers import ROOT
+from tests.security.test_roles import Site, names_of, run_command
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+#: What an older script may have left out, and the object that the finding names.
+REVOKED = [
+    ("worker", "INSERT ON pgjobs_output", "pgjobs_output"),
+    ("worker", "UPDATE (saved_at) ON job_cursors", "job_cursors"),
+    ("worker", "EXECUTE ON FUNCTION pgjobs_reserved", "pgjobs_reserved()"),
+    ("producer", "USAGE ON SEQUENCE jobs_place", "jobs_place"),
+    ("admin", "DELETE ON pgjobs_output", "pgjobs_output"),
+    ("reader", "SELECT (advanced_at) ON jobs_active", "jobs_active"),
+]
+UNPROTECT = "ALTER TABLE pgjobs_steps DISABLE ROW LEVEL SECURITY"
+
+
+@pytest.fixture
+def site(connection):
+    site = Site(connection, f"{connection.info.dbname}_stale")
+    site.drop()
+    site.make()
+    run_command(site, "owner", "migrate", "django_pgjobs")
+    script = run_command(site, "owner", "pgjobs_roles", "--row-security", *names_of(site, *ROLES))
+    with site.superuser() as superuser:
+        superuser.execute(script)
+    yield site
+    site.drop()
+
+
+def findings_after(owner, statement):
+    with owner.transaction(force_rollback=True):
+        owner.execute(statement)
+        return [finding.text for check in check_roles(owner) for finding in check.findings]
+
+
+def remedies_of(site, role, *command):
+    """Return a command's exit code, and its lines that name pgjobs_roles."""
+    variables = {"DATABASE_URL": site.url_as(role), "DJANGO_SETTINGS_MODULE": "tests.settings"}
+    done = subprocess.run(
+        [sys.executable, "-m", "django", *command],
+        cwd=ROOT,
+        env=os.environ | variables,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    print(output := done.stdout + done.stderr)
+    return done.returncode, [line for line in output.splitlines() if "pgjobs_roles" in line]
+
+
+def test_each_kind_of_gap_is_found_and_nothing_else(site):
+    with site.connect("owner") as owner:
+        assert findings_after(owner, "SELECT") == []
+        unrelated = f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {site.role('reader')}"
+        assert findings_after(owner, unrelated) == []
+        for role, privilege, name in REVOKED:
+            (text,) = findings_after(owner, f"REVOKE {privilege} FROM {site.role(role)}")
+            assert f"{site.role(role)} (--{role})" in text
+            assert text.endswith(f" on {name}.")
+        for statement in (UNPROTECT, "DROP POLICY pgjobs_reader ON pgjobs_steps"):
+            (text,) = findings_after(owner, statement)
+            assert text.endswith(" on pgjobs_steps.")
+
+
+def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
+    with site.connect("owner") as owner:
+        owner.execute(f"REVOKE ALL ON pgjobs_output FROM {site.role('worker')}; {UNPROTECT}")
+
+    for role, command, exit_code in [
+        ("admin", ["pgjobs_doctor"], 1),
+        ("maintenance", ["pgjobs_maintain", "--once"], 0),
+        ("worker", ["pgjobs_worker", "--until-empty", "--maintain"], 0),
+    ]:
+        code, (grants, policies, *others) = remedies_of(site, role, *command)
+
+        assert code == exit_code
+        assert "pgjobs_output" in grants
+        assert "pgjobs_steps" in policies
+        assert any("without --maintain" in line for line in others) == (role == "worker")
