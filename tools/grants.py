@@ -55,20 +55,14 @@ LEFT_OUT: Final = {
 BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDATE"}}
 
 #: Calls that run every statement of the functions written in PL/pgSQL, in a transaction that is
-#: rolled back. Triggers run with what fires them.
+#: rolled back. Triggers run with what fires them. The two insert functions need no more than the
+#: statements that producers send without them.
 CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     "pgjobs_lagging_sequences": ("SELECT pgjobs_lagging_sequences()",),
     "room_under_cap": ("SELECT room_under_cap(1)",),
     "pgjobs_enqueue": (
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x')",
-    ),
-    "pgjobs_insert_job": (
-        "SELECT pgjobs_insert_job(now(), 1, 'x', 'x', 0, '{}', '1', 1, NULL, '0', "
-        "NULL, NULL, NULL, NULL, 'x', 'x', 'x')",
-    ),
-    "pgjobs_insert_plain_job": (
-        "SELECT pgjobs_insert_plain_job(now(), 'x', 'x', 0, '{}', '1', 1, NULL)",
     ),
     "pgjobs_after_end": (
         "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",

@@ -14,9 +14,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
 from ..gate_names import DEBOUNCE, GROUP, KEY
-from ..migrations._sql import created_names
+from ..migrations._sql import callable_functions
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
-from ..store.roles import is_plan_function
 
 #: What the processes of each role do.
 ROLES: Final = {
@@ -29,16 +28,6 @@ ROLES: Final = {
 
 #: With row-level security, these roles see only the tenant that the transaction sets.
 _TENANT_ROLES: Final = ("producer", "reader")
-
-#: The server may have revoked EXECUTE from PUBLIC. These run with the caller's privileges.
-_FUNCTIONS: Final = (
-    "check_job, end_of_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, "
-    "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags, "
-    "pgjobs_find_finished, pgjobs_periods_to_search, pgjobs_read_finished, pgjobs_read_members, "
-    "pgjobs_after_end, pgjobs_batch_has_reader, pgjobs_close_batch, pgjobs_gates_of, "
-    "pgjobs_insert_job, pgjobs_insert_plain_job, pgjobs_key, "
-    "pgjobs_jobs_with_key, pgjobs_next_of_group, pgjobs_reserved"
-)
 
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
 
@@ -93,8 +82,8 @@ def role_script(
     note = "-- Run as a superuser, or as an administrator who is a member of the tables' owner."
     lines = ["BEGIN;", note, f"SET LOCAL search_path = {schemas};"]
     lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
-    plans = sorted(filter(is_plan_function, created_names(kinds=["FUNCTION"])))
-    functions = ", ".join([_FUNCTIONS, *plans])
+    # The server may have revoked EXECUTE from PUBLIC. They all run with the caller's privileges.
+    functions = ", ".join(callable_functions())
     lines += [f"GRANT EXECUTE ON FUNCTION {functions} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
     if "maintenance" in quoted:

@@ -43,6 +43,12 @@ def created_names(*texts: str, kinds: Collection[str] = ("TABLE", "SEQUENCE", "T
     return set(re.findall(pattern, "\n".join(texts or read_migrations()), re.MULTILINE))
 
 
+def callable_functions() -> list[str]:
+    """Return the names of the functions of this and earlier releases, except those of triggers."""
+    triggers = re.findall(r"(\w+)\(\)\s+RETURNS trigger", "\n".join(read_migrations()))
+    return sorted(created_names(kinds=["FUNCTION"]).difference(triggers))
+
+
 def make_tables(connection: BaseDatabaseWrapper) -> None:
     """Create all tables, unless they exist."""
     _require_postgresql(connection)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ..sql.plans import PREFIX
 from .execute import Executor, execute, fetch_values
 
 #: Where ``may_call_insert`` has held, by alias and database name. Not by connection, because many
@@ -38,8 +37,3 @@ def read_tenant_setting(connection: Executor) -> str:
 def set_tenant_setting(connection: Executor, tenant: str) -> None:
     """Set ``app.tenant_id`` for this transaction. See sql/roles/set_tenant_setting.sql."""
     execute(connection, "roles/set_tenant_setting", {"tenant": tenant})
-
-
-def is_plan_function(name: str) -> bool:
-    """Return whether a function is one of any release's cached plans. See sql/plans.py."""
-    return name.startswith(PREFIX)

@@ -16,29 +16,18 @@ from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
 from tests.security.test_roles import create_role
-from tests.sql.statements import BY_NAME, PLACEHOLDER
+from tools.plans import read_functions
 
 pytestmark = pytest.mark.django_db
 
 MIGRATION = "0015_enqueue_functions"
+INSERT = read_functions()["pgjobs_insert_job"].name
 
 
 def query(sql):
     with connection.cursor() as cursor:
         cursor.execute(sql)
         return cursor.fetchall() if cursor.description else None
-
-
-@pytest.mark.parametrize(
-    "name", ["enqueue/enqueue_job", "gates/assign_positions", "enqueue/wake_workers"]
-)
-def test_the_function_has_the_current_text_of_its_statements(name):
-    """If this fails, add a migration that replaces the function, with the expected text."""
-    ((source,),) = query("SELECT prosrc FROM pg_proc WHERE oid = 'pgjobs_insert_job'::regproc")
-    text = PLACEHOLDER.sub(r"_\1", BY_NAME[name].body)
-    expected = text.replace("statement_timestamp()", "_now").replace("_ids", "ARRAY[_id]")
-
-    assert " ".join(expected.split()) in " ".join(source.split())
 
 
 def test_only_the_call_is_planned_again():
@@ -93,7 +82,7 @@ def check_grouped_enqueue():
 
 def test_a_data_migration_can_enqueue_before_the_function_exists():
     noop.enqueue()
-    run_script(connection, read_sql(f"{MIGRATION}.down"))
+    run_script(connection, f"DROP FUNCTION {INSERT}")
 
     check_grouped_enqueue()
 
@@ -111,9 +100,9 @@ def test_a_projects_own_job_key_is_left_alone():
 def test_a_producer_can_enqueue_for_its_own_tenant_only(is_granted):
     with connection.cursor() as cursor:
         role = create_role(cursor, "producer")
-    query("REVOKE ALL ON FUNCTION pgjobs_insert_job FROM PUBLIC")
+    query(f"REVOKE ALL ON FUNCTION {INSERT} FROM PUBLIC")
     if not is_granted:
-        query(f"REVOKE ALL ON FUNCTION pgjobs_insert_job FROM {role}")
+        query(f"REVOKE ALL ON FUNCTION {INSERT} FROM {role}")
     query(f"SET LOCAL ROLE {role}; SET LOCAL app.tenant_id = 7")
     forget_insert_functions()
 

@@ -43,7 +43,8 @@ def test_two_fragments_cannot_have_one_name():
 
 def test_each_fragment_is_defined_once_and_used():
     defined = Counter(re.findall(r"(?m)^-- (\w+)\(.*?\): ", SHARED))
-    used = set(re.findall(r"@(\w+)\(", SHARED + "".join(SOURCES.values())))
+    functions = "".join(path.read_text() for path in PACKAGE.glob("schema/functions/*.sql"))
+    used = set(re.findall(r"@(\w+)\(", SHARED + functions + "".join(SOURCES.values())))
 
     assert defined == Counter(used) == Counter(list(fragments()))
 

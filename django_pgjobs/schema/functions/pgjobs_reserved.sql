@@ -1,0 +1,12 @@
+-- The reservations of permits that are in effect.
+--
+-- The planner inlines it.
+CREATE FUNCTION pgjobs_reserved(asked_at timestamptz)
+RETURNS TABLE (job_id bigint, waits_for text, gate text, cost bigint)
+LANGUAGE sql STABLE AS $$
+    SELECT reservation.job_id, reservation.waits_for, reserved.key, reserved.value::bigint
+    FROM pgjobs_reservations AS reservation
+    CROSS JOIN jsonb_each_text(reservation.costs) AS reserved
+    WHERE reservation.expires_at > asked_at
+        AND (SELECT id FROM jobs_active WHERE id = reservation.job_id) IS NOT NULL
+$$;
