@@ -110,6 +110,8 @@ COLUMNS: Final = (
     # Only for one attempt.
     Column("lease_expires", "timestamptz"),
     Column("cancel_requested", "boolean"),
+    Column("cancel_end_reason", "text", is_name=True),
+    Column("cancel_cause_id", "bigint"),
     Column("is_probe", "boolean"),
     Column("progress", "jsonb"),
     Column("inspect_until", "timestamptz"),
@@ -121,6 +123,9 @@ COLUMNS: Final = (
     Column("fingerprint", "text", is_name=True),
     Column("result", "jsonb"),
     Column("log", "text"),
+    Column("end_reason", "text", is_name=True),
+    Column("cause_id", "bigint"),
+    Column("cause_gate", "text"),
 )
 
 

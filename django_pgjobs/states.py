@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from django.db import models
 from django.utils.translation import gettext_lazy as _
 
@@ -41,6 +43,35 @@ class Outcome(models.TextChoices):
     CANCELLED = "cancelled", _("cancelled")
 
 
+class EndReason(StrEnum):
+    """Why a job is dead or cancelled: the values of ``CompletedJob.end_reason``."""
+
+    #: Its last attempt failed, timed out or was lost.
+    OUT_OF_ATTEMPTS = "out_of_attempts"
+    #: Its error is not retried.
+    PERMANENT_ERROR = "permanent_error"
+    #: Its error is in a Celery task's ``throws``.
+    EXPECTED_ERROR = "expected_error"
+    #: It may run only once, and was cut short by a shutdown, an outage or a crash.
+    INTERRUPTED = "interrupted"
+    #: It kept crashing its process.
+    POISON_PILL = "poison_pill"
+    #: An operator, other code or its own handler cancelled it.
+    CANCELLED = "cancelled"
+    #: It was cancelled along with the workflow in ``cause_id``.
+    WORKFLOW_CANCELLED = "workflow_cancelled"
+    #: An erasure cancelled it.
+    ERASED = "erased"
+    #: It didn't start in time. ``cause_gate`` is the gate that blocked it, if any.
+    EXPIRED = "expired"
+    #: The newer job in ``cause_id`` took over its key.
+    SUPERSEDED = "superseded"
+    #: The job or batch in ``cause_id`` had to succeed first, and didn't.
+    PARENT_FAILED = "parent_failed"
+    #: It is a fallback and nothing failed, or it follows the unneeded job in ``cause_id``.
+    UNNEEDED = "unneeded"
+
+
 #: The outcomes that count as a failed attempt.
 FAILURES = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
 
@@ -56,7 +87,7 @@ EXPIRED = "expired"
 #: The fingerprint of a dead job that is no incident: its error is in a Celery task's ``throws``.
 EXPECTED = "expected"
 
-#: How the reason of a superseded job starts. read_awaited.sql finds the successor's id after it.
+#: How the error message of a superseded job starts.
 SUPERSEDED_BY = "Superseded by "
 
 #: The name of the hook that tells Celery of a task's end.

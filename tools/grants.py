@@ -96,6 +96,7 @@ TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {
 PRIVATE: Final = frozenset(
     {
         "cancel_reason",
+        "cause_gate",
         "costs",
         "cursor",
         "details",

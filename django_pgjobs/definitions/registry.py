@@ -258,14 +258,14 @@ class Registry:
         ]
 
     def explain_missing(self, name: str) -> str:
-        """Return the error message for an unregistered job name."""
+        """Return the error message for an unregistered job name: a summary line, then advice."""
         close = self._nearest(str(name))
         guess = f" Did you mean {close!r}?" if close else ""
         names = ", ".join(sorted(self._definitions)) or "none"
         known = f" Known: {names}." if len(self._definitions) <= _LISTED_AT_MOST else ""
         failed = "".join(f" {one.module} could not be imported." for one in self.failed_imports)
         return (
-            f"No job named {name!r} is registered.{guess}{failed} Check that its app is in "
+            f"No job named {name!r} is registered.{guess}{failed}\nCheck that its app is in "
             "INSTALLED_APPS for this process, and that it is declared in jobs.py, tasks.py or one "
             f"of PGJOBS['JOB_MODULES']. If it was renamed, add former_names.{known}"
         )

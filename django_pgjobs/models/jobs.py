@@ -131,6 +131,8 @@ class ActiveJob(BaseJob):
     )
     cancel_requested = models.BooleanField(_("cancel requested"), default=False)
     cancel_reason = models.TextField(_("cancel reason"), null=True)
+    cancel_end_reason = models.TextField(editable=False, null=True)
+    cancel_cause_id = models.BigIntegerField(editable=False, null=True)
     progress = models.JSONField(_("progress"), null=True)
     advanced_at = models.DateTimeField(editable=False, null=True)
     is_probe = models.BooleanField(_("is a probe"), default=False)
@@ -168,6 +170,9 @@ class CompletedJob(BaseJob):
     fingerprint = models.TextField(_("fingerprint"), null=True)
     result = models.JSONField(_("result"), null=True)
     log = models.TextField(_("log"), null=True)
+    end_reason = models.TextField(editable=False, null=True)
+    cause_id = models.BigIntegerField(editable=False, null=True)
+    cause_gate = models.TextField(editable=False, null=True)
 
     objects = JobManager()
 

@@ -11,7 +11,8 @@ from typing import Final
 from .. import signals
 from ..exceptions import DependencyNotMet
 from ..gate_names import JOB
-from ..store.administer import cancel_jobs
+from ..states import EndReason
+from ..store.administer import Cause, cancel_jobs
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.dependencies import (
     MAX_RESOLVED,
@@ -91,25 +92,32 @@ def _cancel(connection: Executor, judged: Sequence[ResolvedJob]) -> list[JobId]:
     if not reasons:
         return []
     unneeded = [job.id for job in judged if job.id in reasons and job.is_unneeded]
+    causes = {job.id: _cause_of(job) for job in judged if job.reason is not None}
     if failed := reasons.keys() - unneeded:
-        reasons |= _doomed(
-            failed, lock_descendants(connection, failed, limit=_DESCENDANTS_AT_MOST)
-        )
+        behind = lock_descendants(connection, failed, limit=_DESCENDANTS_AT_MOST)
+        for job_id, parent_id in _doomed(failed, behind).items():
+            reasons[job_id] = f"Not run, because job {parent_id} did not succeed."
+            causes[job_id] = Cause(EndReason.PARENT_FAILED, parent_id)
     cancelled = cancel_jobs(
         connection,
         list(reasons),
         reason=list(reasons.values()),
         error_class=_ERROR_CLASS,
         unneeded=unneeded,
+        causes=causes,
     )
     return [job.id for job in cancelled]
 
 
-def _doomed(failed: set[JobId], behind: Iterable[Descendant]) -> dict[JobId, str]:
-    """Pass a failure down a chain, which would otherwise take one round for each link."""
-    ended, reasons = set[int](failed), {}
+def _cause_of(job: ResolvedJob) -> Cause:
+    return Cause(EndReason.UNNEEDED if job.is_unneeded else EndReason.PARENT_FAILED, job.cause_id)
+
+
+def _doomed(failed: set[JobId], behind: Iterable[Descendant]) -> dict[JobId, int]:
+    """Map the jobs down a chain to their failed parents, to save a round for each link."""
+    ended, parents = set[int](failed), {}
     for job in behind:
         if (missed := ended.intersection(job.needs)) and ended.issuperset(job.awaits):
             ended.add(job.id)
-            reasons[job.id] = f"Not run, because job {min(missed)} did not succeed."
-    return reasons
+            parents[job.id] = min(missed)
+    return parents

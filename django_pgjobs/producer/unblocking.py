@@ -13,8 +13,8 @@ from typing import Final
 
 from .. import signals
 from ..gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
-from ..states import SUPERSEDED_BY, JobStatus
-from ..store.administer import CancelledJob, cancel_jobs
+from ..states import SUPERSEDED_BY, EndReason, JobStatus
+from ..store.administer import CancelledJob, Cause, cancel_jobs
 from ..store.children import check_children
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
@@ -58,17 +58,21 @@ def cancel_superseded(
 ) -> tuple[list[CancelledJob], list[str]]:
     """Cancel superseded jobs in the open transaction. Return them, and the gates they held up."""
     jobs = hand_over_dependents(connection, among)
+    if not jobs:
+        return [], []
     ids = [job.id for job in jobs]
     names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
     reasons = [f"{SUPERSEDED_BY}{name}." for name in names]
-    cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids) if ids else []
+    causes = {job.id: Cause(EndReason.SUPERSEDED, job.successor_id) for job in jobs}
+    cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids, causes=causes)
     return cancelled, [gate for job in jobs for gate in job.gates]
 
 
-def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
+def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Cause]:
     """Lock jobs without waiting, and map those that are to be cancelled to their workflows."""
     # The check follows the lock, or it could miss a request that has just debounced into the job.
-    return check_children(connection, lock_duplicates(connection, ids))
+    workflows = check_children(connection, lock_duplicates(connection, ids))
+    return {child: Cause(EndReason.WORKFLOW_CANCELLED, one) for child, one in workflows.items()}
 
 
 def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[CancelledJob]:
@@ -76,8 +80,10 @@ def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[Can
     with open_transaction(connection):
         children = lock_children(connection, ids)
         superseded, _ = cancel_superseded(connection, list(children))
-        reasons = [f"Cancelled with its workflow, job {one}." for one in children.values()]
-        found = superseded + cancel_jobs(connection, list(children), reason=reasons)
+        reasons = [f"Cancelled with its workflow, job {one.id}." for one in children.values()]
+        found = superseded + cancel_jobs(
+            connection, list(children), reason=reasons, causes=children
+        )
     if ended := [job.id for job in found if job.status != JobStatus.RUNNING]:
         signals.jobs_cancelled.send_robust(None, job_ids=ended, reason="cancelled")
     return found

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
 from ..job_columns import ENQUEUED, FIRED, Path, columns_of
-from ..states import SETTLE, SUPERSEDED_BY, SUSPECT_AFTER
+from ..states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
 
@@ -50,9 +50,9 @@ _CONSTANTS: Final = {
     "ENQUEUED_ARRAYS": _placeholders(ENQUEUED, "[]"),
     "FIRED_ARRAYS": _placeholders(FIRED, "[]"),
     "SETTLE": f"'{SETTLE}'",
-    "SUPERSEDED_BY": f"'{SUPERSEDED_BY}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
+    **{f"{reason.name}_END": f"'{reason}'" for reason in EndReason},
 }
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TypedDict, Unpack
 
-from ..states import JobStatus
+from ..states import EndReason, JobStatus
 from .connections.arrays import bigints
 from .execute import (
     Executor,
@@ -20,6 +20,14 @@ from .execute import (
     run,
 )
 from .history import read_lifetimes
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Why a job is cancelled, and the id of the job or batch that is responsible, if any."""
+
+    end_reason: EndReason = EndReason.CANCELLED
+    id: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,12 +187,16 @@ def cancel_jobs(
     reason: str | list[str],
     error_class: str | None = None,
     unneeded: Sequence[JobId] = (),
+    causes: Mapping[JobId, Cause] | None = None,
 ) -> list[CancelledJob]:
     """Cancel jobs, with one reason for all or one for each. See sql/administer/cancel_jobs.sql."""
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
+    ordered = [causes[job_id] if causes else Cause() for job_id in ids]
     params = {
         "ids": list(ids),
         "reasons": reasons,
+        "end_reasons": [cause.end_reason.value for cause in ordered],
+        "cause_ids": [cause.id for cause in ordered],
         "error_class": error_class,
         "unneeded": list(unneeded),
     }

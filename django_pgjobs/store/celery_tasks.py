@@ -75,3 +75,8 @@ def read_transaction_id(connection: Executor) -> str | None:
 def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:
     """Return the unfinished jobs of tasks. See sql/celery_tasks/find_task_jobs.sql."""
     return fetch_values(connection, "celery_tasks/find_task_jobs", {"task_ids": list(task_ids)})
+
+
+def was_cancelled_by_erasure(connection: Executor, job_id: JobId) -> bool:
+    """Return whether an erasure ended a job. See sql/celery_tasks/was_cancelled_by_erasure.sql."""
+    return bool(fetch_value(connection, "celery_tasks/was_cancelled_by_erasure", {"id": job_id}))

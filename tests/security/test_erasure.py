@@ -49,7 +49,7 @@ ERASED = {
     "pgjobs_reservations.costs",
     "pgjobs_reservations.waits_for",
     *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "inspection", "progress")),
-    *(f"jobs_completed.{name}" for name in ("error_message", "log", "result")),
+    *(f"jobs_completed.{name}" for name in ("cause_gate", "error_message", "log", "result")),
     *(
         f"{jobs}.{name}"
         for jobs in ("jobs_active", "jobs_completed")
@@ -78,7 +78,7 @@ TRANSIENT = {"pgjobs_celery_bus.payload"}
 NAMES = re.findall(
     r"\S+",
     "pgjobs_celery_results.key pgjobs_celery_revocations.key group_id task_id "
-    "exchange routing_key sender schedule_owner unsynced_schedules "
+    "exchange routing_key sender schedule_owner unsynced_schedules end_reason cancel_end_reason "
     "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "

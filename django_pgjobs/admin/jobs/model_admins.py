@@ -146,7 +146,7 @@ class CompletedJobAdmin(DirectActionAdmin, JobAdmin):
         "redrive": lambda: views.bulk.REDRIVE.view,
         "purge": lambda: views.bulk.PURGE_FINISHED.view,
     }
-    private_fields = ("payload", "meta", "result", "error_message", "log")
+    private_fields = ("payload", "meta", "result", "error_message", "log", "cause_gate")
 
     @property
     def direct_actions(self) -> dict[str, DirectAction]:

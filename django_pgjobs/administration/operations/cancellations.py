@@ -18,7 +18,7 @@ from ...conf import get_connection
 from ...producer.unblocking import cancel_superseded, lock_children
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
-from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
+from ...store.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled
 from ...store.children import check_children, list_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
@@ -58,7 +58,6 @@ class Cancellation(Result, IterableResult):
     skipped: list[JobId]
 
 
-@on_shards_of_jobs
 def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     """Cancel unfinished jobs. The reason is stored on each job, truncated to 10,000 bytes.
 
@@ -69,12 +68,19 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
         PermissionRequired: the actor may not cancel jobs.
         OperationError: an id isn't a positive integer, or the reason is invalid.
     """
+    return cancel_because(actor, ids, Cause(), reason=reason)
+
+
+@on_shards_of_jobs
+def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: str) -> Cancellation:
+    """Like ``cancel``, with the end reason to store."""
     require(actor, CANCEL_JOB)
     wanted = wanted_ids(ids)
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
     answers = _outlast_redrives(
-        within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)
+        within_reach(actor, wanted),
+        lambda missing: _cancel(actor, dict.fromkeys(missing, cause), text, reason),
     )
     return _report(wanted, answers)
 
@@ -114,11 +120,14 @@ def send_cancelled(ids: list[JobId]) -> None:
     transaction.on_commit(send, using=get_connection().alias)
 
 
-def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:
+def _cancel(
+    actor: Actor, causes: dict[JobId, Cause], text: str, reason: str
+) -> list[CancelledJob]:
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
+    ids = list(causes)
     with transaction.atomic(using=get_connection().alias):
         declare_task_hooks(get_connection(), ids)
-        found = cancel_jobs(get_connection(), ids, reason=text)
+        found = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
         if others := sorted(set(ids) - {job.id for job in found}):
             superseded, _ = cancel_superseded(get_connection(), others)
             found += superseded + keep_cancelled(get_connection(), others, reason=text)
@@ -178,7 +187,7 @@ def _cancel_children(actor: Actor, ids: list[JobId], reason: str) -> Cancellatio
 
     def cancel_unlocked(missing: list[JobId]) -> list[CancelledJob]:
         with transaction.atomic(using=connection.alias):
-            return _cancel(actor, list(lock_children(connection, missing)), text, reason)
+            return _cancel(actor, lock_children(connection, missing), text, reason)
 
     wanted = list(check_children(connection, ids))
     return _report(wanted, retry_locked(wanted, cancel_unlocked))

@@ -23,7 +23,8 @@ from ...exceptions import (
     StorageUnavailable,
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...store.administer import erase_attempts, erase_jobs, erase_text
+from ...states import EndReason
+from ...store.administer import Cause, erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
 from ...terminal import note_progress
 from ..access.actors import Actor, require
@@ -31,9 +32,9 @@ from ..access.audit import record
 from ..access.tenants import tenants_of
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
-from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
+from ..privacy.erased_tasks import find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
-from .cancellations import cancel
+from .cancellations import cancel_because
 from .reasons import check_reason
 from .selection import BATCH, batched
 
@@ -195,7 +196,9 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         found |= new
         for part in batched(sorted(new), BATCH):
             if unfinished := _unfinished(part):
-                cancel(actor, unfinished, reason=REASON)
+                cancel_because(
+                    actor, unfinished, Cause(EndReason.ERASED), reason="Data is erased."
+                )
                 running.update(_unfinished(unfinished))
         # In this order, a job that finishes in between is reported, so its hook is never missed.
         ids = hooks = find_erasable_hooks(new, scrub=True)

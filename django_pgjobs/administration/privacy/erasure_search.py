@@ -71,6 +71,7 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
         "idempotency_key",
         "group_key",
         "error_message",
+        "cause_gate",
         "log",
     ),
     CronSchedule: ("payload", "name"),

@@ -12,9 +12,10 @@ from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import TaskRevokedError, WorkerLostError
+from django.db import connections
 from kombu.utils import json
 
-from ...administration.privacy.erased_tasks import OUTLINE, REASON, SETTLE_QUEUE, outline_of
+from ...administration.privacy.erased_tasks import OUTLINE, SETTLE_QUEUE, outline_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.errors import class_path
@@ -23,6 +24,7 @@ from ...models import CompletedJob
 from ...models.jobs import find_job
 from ...shards import on_shard
 from ...states import JobStatus
+from ...store.celery_tasks import was_cancelled_by_erasure
 from .. import internals
 from ..loading import uses_transport
 from ..messages import task_id_of
@@ -38,7 +40,7 @@ def settle_task(app: Any, context: JobContext) -> None:
     if job is None:
         return
     is_erased = OUTLINE in (job.meta or ())
-    is_private = is_erased or (job.error_message or "").endswith(REASON)
+    is_private = is_erased or was_cancelled_by_erasure(connections[context.database], job.pk)
     outline = outline_of(job, with_custom=True) if is_private else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return

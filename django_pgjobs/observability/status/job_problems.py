@@ -297,7 +297,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     return describe(
         text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # A worker's message about an unknown name goes on to list every name that it knows.
-        jobs.reason.partition(" Check that its app")[0],
+        jobs.reason.partition("\n")[0],
         _("Fix the storage for large arguments. The jobs will then continue automatically.")
         if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
         else _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),

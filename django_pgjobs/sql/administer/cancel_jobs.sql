@@ -1,7 +1,9 @@
 -- cancel_jobs: cancel jobs that are not running, and request the cancellation of running ones.
 --
 -- ids          bigint[]
--- reasons      text[]    one for each id
+-- reasons      text[]    one for each id, like the next two
+-- end_reasons  text[]    see EndReason
+-- cause_ids    bigint[]
 -- error_class  text      null for a manual cancellation
 -- unneeded     bigint[]  those of the jobs that were not needed, which is no failure
 --
@@ -14,8 +16,11 @@
 WITH found AS MATERIALIZED (
     SELECT job.id,
         job.status,
-        wanted.reason
-    FROM unnest(%(ids)s::bigint[], %(reasons)s::text[]) AS wanted (id, reason)
+        wanted.reason,
+        wanted.end_reason,
+        wanted.cause_id
+    FROM unnest(%(ids)s::bigint[], %(reasons)s::text[], %(end_reasons)s::text[], %(cause_ids)s::bigint[])
+        AS wanted (id, reason, end_reason, cause_id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.status
@@ -29,7 +34,9 @@ WITH found AS MATERIALIZED (
 requested AS (
     UPDATE jobs_active
     SET cancel_requested = true,
-        cancel_reason = found.reason
+        cancel_reason = found.reason,
+        cancel_end_reason = found.end_reason,
+        cancel_cause_id = found.cause_id
     FROM found
     WHERE jobs_active.id = found.id
         AND jobs_active.status = 'running'
@@ -50,7 +57,10 @@ finished AS (
         found.reason AS error_message,
         CASE WHEN found.id = ANY (%(unneeded)s::bigint[]) THEN @unneeded() END AS fingerprint,
         NULL AS result,
-        NULL AS log
+        NULL AS log,
+        found.end_reason,
+        found.cause_id,
+        NULL AS cause_gate
 ),
 buried AS (
     @move_to_history(finished)

@@ -28,6 +28,7 @@ jobs AS (
         idempotency_key = NULL,
         group_key = NULL,
         error_message = NULL,
+        cause_gate = NULL,
         log = NULL
     FROM found
     WHERE jobs_completed.id = ANY (ARRAY(SELECT found.id FROM found))

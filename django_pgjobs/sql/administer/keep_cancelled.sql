@@ -24,7 +24,9 @@ WITH found AS MATERIALIZED (
 )
 UPDATE jobs_completed
 SET error_class = NULL,
-    error_message = %(reason)s::text
+    error_message = %(reason)s::text,
+    end_reason = @CANCELLED_END,
+    cause_id = NULL
 FROM found
 WHERE jobs_completed.id = ANY (ARRAY(SELECT found.id FROM found))
     AND jobs_completed.id = found.id

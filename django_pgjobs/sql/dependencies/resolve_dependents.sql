@@ -12,7 +12,7 @@
 -- Returns `id` of up to 500 blocked jobs, each with `queue_name` (it was unblocked), `gate` (it is now blocked
 -- there) or `reason` (its condition is not met, and the caller must cancel it). If all three are null, the
 -- job is scheduled for later, or it runs because of a failure and stays blocked unless is_locked. `needs_lock`
--- is true for such a job, and for one with a reason. For `is_unneeded`, see the fragment verdicts.
+-- is true for such a job, and for one with a reason. For `is_unneeded` and `cause_id`, see the fragment verdicts.
 -- Also returns `id` and `queue_name` of up to 500 resumed workflows. For those that it leaves, see find_unsettled.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, pgjobs_steps_awaited
@@ -65,7 +65,7 @@ next AS MATERIALIZED (
     ) AS unfinished ON true
 ),
 held AS MATERIALIZED (
-    SELECT verdict.id, verdict.reason, verdict.is_unneeded
+    SELECT verdict.id, verdict.reason, verdict.is_unneeded, verdict.cause_id
     FROM (
         @verdicts(ARRAY(SELECT next.id FROM next WHERE next.gate IS NULL))
     ) AS verdict
@@ -122,11 +122,12 @@ SELECT sent.id,
     sent.held_by AS gate,
     NULL AS reason,
     false AS needs_lock,
-    false AS is_unneeded
+    false AS is_unneeded,
+    NULL::bigint AS cause_id
 FROM sent
 UNION ALL
-SELECT held.id, NULL, NULL, held.reason, true, held.is_unneeded
+SELECT held.id, NULL, NULL, held.reason, true, held.is_unneeded, held.cause_id
 FROM held
 UNION ALL
-SELECT resumed.id, resumed.queue_name, NULL, NULL, false, false
+SELECT resumed.id, resumed.queue_name, NULL, NULL, false, false, NULL
 FROM resumed

@@ -38,7 +38,10 @@ WITH finished AS (
         NULL AS error_message,
         NULL AS fingerprint,
         given.result,
-        given.log
+        given.log,
+        NULL AS end_reason,
+        NULL AS cause_id,
+        NULL AS cause_gate
 )
 @move_to_history(finished)
 RETURNING id,

@@ -92,6 +92,16 @@ owned AS MATERIALIZED (
         given.outages,
         given.traceback,
         CASE WHEN cause.is_interrupted THEN @fingerprint_of('interrupted') ELSE given.fingerprint END AS fingerprint,
+        -- Used only if this attempt is the job's last.
+        CASE
+            WHEN given.fingerprint = @expired() THEN @EXPIRED_END
+            WHEN verdict.is_cancelled THEN @CANCELLED_END
+            WHEN given.error_class = @poison_pill() THEN @POISON_PILL_END
+            WHEN cause.is_interrupted OR job.runs_once AND given.outcome = 'lost' THEN @INTERRUPTED_END
+            WHEN given.fingerprint = @expected() THEN @EXPECTED_ERROR_END
+            WHEN given.may_retry THEN @OUT_OF_ATTEMPTS_END
+            ELSE @PERMANENT_ERROR_END
+        END AS end_reason,
         given.log,
         given.payload,
         given.max_attempts,
@@ -223,7 +233,8 @@ finished AS (
         coalesce(jobs_active.cancel_reason, owned.error_message) AS error_message,
         owned.fingerprint,
         NULL AS result,
-        NULL AS log
+        NULL AS log,
+        @end_of_running(jobs_active, owned.end_reason)
 ),
 buried AS (
     @move_to_history(finished)

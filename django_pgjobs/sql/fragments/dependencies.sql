@@ -66,9 +66,13 @@ SELECT CASE
 FROM pgjobs_read_members(@id, with_successes => false) AS ended
 WHERE @has_failed(ended)
 
+-- unmet_gate(edge, parent, ending): an aggregate, for the gate of a parent that had to succeed but has this outcome.
+min(@parent_gate(@edge)) FILTER (WHERE @edge.wants = 'success' AND @parent.outcome = @ending)
+
 -- verdicts(ids): judge the jobs in an array, whose parents have all finished. One without a row runs in any case.
--- Gives `id`, `reason` (why it must not run, or null), `is_unneeded` (that is no failure), `failed_id` (a job that
--- had to succeed and failed, if known) and `is_fallback` (it needs a failure that a redrive could still undo).
+-- Gives `id`, `reason` (why it must not run, or null), `cause_id` (the parent that the reason names), `is_unneeded` (that
+-- is no failure), `failed_id` (a job that had to succeed and failed, if known) and `is_fallback`
+-- (it needs a failure that a redrive could still undo).
 WITH edges AS MATERIALIZED (
     SELECT edge.job_id, edge.parent_id, edge.is_batch, edge.wants, @outcome(edge) AS saved
     FROM job_dependencies AS edge
@@ -95,10 +99,11 @@ parents AS MATERIALIZED (
 )
 SELECT edges.job_id AS id,
     'Not run, because ' || coalesce(
-        min(@parent_gate(edges)) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'failure') || ' did not succeed.',
-        min(@parent_gate(edges)) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'unneeded') || ' was not needed.',
+        @unmet_gate(edges, known, 'failure') || ' did not succeed.',
+        @unmet_gate(edges, known, 'unneeded') || ' was not needed.',
         CASE WHEN bool_and(known.outcome <> 'failure') FILTER (WHERE edges.wants = 'failure') THEN 'nothing failed.' END
     ) AS reason,
+    @parent_of_gate(coalesce(@unmet_gate(edges, known, 'failure'), @unmet_gate(edges, known, 'unneeded'))) AS cause_id,
     NOT bool_or(edges.wants = 'success' AND known.outcome = 'failure') AS is_unneeded,
     min(parents.job_id) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'failure') AS failed_id,
     bool_or(edges.wants = 'failure' AND edges.saved IS NULL) AS is_fallback
@@ -107,8 +112,8 @@ LEFT JOIN parents ON parents.parent_id = edges.parent_id
 CROSS JOIN LATERAL (VALUES (coalesce(edges.saved, parents.outcome))) AS known (outcome)
 GROUP BY edges.job_id
 
--- failed_parent(job): the id of the job or batch that the `reason` of a verdict names, for a row of jobs_completed.
-CASE WHEN @is_cancelled_by_parents(@job) THEN substring(@job.error_message, '[0-9]{1,19}')::bigint END
+-- failed_parent(job): the id of the job or batch because of which a row of jobs_completed was cancelled.
+CASE WHEN @is_cancelled_by_parents(@job) THEN @cause_id(@job) END
 
 -- is_under_way(job): whether it is too late to make a job wait for its parents again.
 (@job.status = 'running' OR @job.started_at IS NOT NULL AND @has_progress(@job))

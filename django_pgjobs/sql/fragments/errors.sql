@@ -6,5 +6,8 @@ substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)
 -- expected(): the fingerprint of a dead job that is no incident, as in states.EXPECTED.
 'expected'
 
+-- poison_pill(): the error class of a job that kept crashing its process.
+'django_pgjobs.exceptions.PoisonPill'
+
 -- death_columns(job): a row of the history, with when and of what it died.
 @kept_columns(@job), @job.fingerprint, @job.error_class, @job.error_message, @job.completed_at

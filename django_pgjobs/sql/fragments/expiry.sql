@@ -7,6 +7,3 @@
 
 -- expiry_reason(job): the error message for a row of jobs_active that has expired.
 'Expired: not started by ' || @job.expires_at::text || '.' || coalesce(' It was held by ' || @job.held_by || '.', '')
-
--- gate_at_expiry(job): the gate that expiry_reason names in a row of jobs_completed, or an empty text.
-rtrim(split_part(coalesce(@job.error_message, ''), ' It was held by ', 2), '.')

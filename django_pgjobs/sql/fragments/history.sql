@@ -8,7 +8,8 @@
 -- RETURNING after_end, so that the end of a job and its consequences commit together.
 INSERT INTO jobs_completed (
     @KEPT,
-    status, completed_at, error_class, error_message, fingerprint, result, log
+    status, completed_at, error_class, error_message, fingerprint, result, log,
+    end_reason, cause_id, cause_gate
 )
 SELECT @kept_columns(@jobs),
     @jobs.status::job_status,
@@ -17,7 +18,10 @@ SELECT @kept_columns(@jobs),
     @jobs.error_message,
     @jobs.fingerprint,
     @jobs.result::jsonb,
-    @jobs.log
+    @jobs.log,
+    @jobs.end_reason,
+    @jobs.cause_id::bigint,
+    @jobs.cause_gate
 FROM @jobs
 
 -- after_end(with_hook): record the gates that a new row of jobs_completed opens, and enqueue its on_failure hook.

@@ -12,6 +12,11 @@ CASE
     ELSE 'failed'
 END::job_status
 
+-- end_of_running(job, reason): why a running job ends, for move_to_history. A requested cancellation comes before `reason`.
+CASE WHEN @job.cancel_requested THEN @job.cancel_end_reason ELSE @reason END AS end_reason,
+CASE WHEN @job.cancel_requested THEN @job.cancel_cause_id END AS cause_id,
+NULL AS cause_gate
+
 -- is_suspect(job): whether a job was in flight in so many lost processes that it may be what kills them.
 (@job.losses >= @SUSPECT_AFTER)
 

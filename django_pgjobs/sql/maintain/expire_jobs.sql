@@ -31,7 +31,10 @@ finished AS (
         @expiry_reason(jobs_active) AS error_message,
         @expired() AS fingerprint,
         NULL AS result,
-        NULL AS log
+        NULL AS log,
+        @EXPIRED_END AS end_reason,
+        NULL AS cause_id,
+        jobs_active.held_by AS cause_gate
 ),
 buried AS (
     @move_to_history(finished)

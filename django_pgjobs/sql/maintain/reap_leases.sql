@@ -62,6 +62,11 @@ expired AS MATERIALIZED (
     SELECT @attempt_columns(found),
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         verdict.is_pill,
+        CASE
+            WHEN verdict.is_pill THEN @POISON_PILL_END
+            WHEN found.runs_once THEN @INTERRUPTED_END
+            ELSE @OUT_OF_ATTEMPTS_END
+        END AS end_reason,
         found.is_unstarted,
         verdict.is_uncounted OR found.is_superseded AS is_uncounted,
         @next_status(
@@ -133,7 +138,7 @@ finished AS (
         expired.finished_at,
         CASE
             WHEN jobs_active.cancel_reason IS NOT NULL THEN NULL
-            WHEN expired.is_pill AND expired.status = 'dead' THEN 'django_pgjobs.exceptions.PoisonPill'
+            WHEN expired.is_pill AND expired.status = 'dead' THEN @poison_pill()
             ELSE 'django_pgjobs.exceptions.LeaseLost'
         END AS error_class,
         CASE
@@ -145,7 +150,8 @@ finished AS (
         END AS error_message,
         expired.fingerprint,
         NULL AS result,
-        NULL AS log
+        NULL AS log,
+        @end_of_running(jobs_active, expired.end_reason)
 ),
 buried AS (
     @move_to_history(finished)

@@ -6,7 +6,7 @@
 -- Returns one row per job name and parent; see CancelledDependents for the columns.
 -- Index   jobs_completed_unsuccessful, in every partition
 WITH cancelled AS MATERIALIZED (
-    SELECT job.id, job.job_name, job.error_class, job.error_message, job.fingerprint
+    SELECT job.id, job.job_name, @end_columns(job)
     FROM jobs_completed AS job
     WHERE job.status = 'cancelled'
         AND job.completed_at > %(since)s::timestamptz

@@ -11,11 +11,11 @@ SELECT job.queue_name,
     count(*)::integer AS jobs,
     sum(count(*)) OVER () >= %(most)s::integer AS has_more,
     count(DISTINCT nullif(job.tenant_id, 0))::integer AS tenants,
-    max(@gate_at_expiry(job)) AS gate,
+    coalesce(max(@cause_gate(job)), '') AS gate,
     statement_timestamp() - min(job.completed_at) AS first_age,
     statement_timestamp() - max(job.completed_at) AS last_age
 FROM (
-    SELECT ended.queue_name, ended.job_name, ended.tenant_id, ended.error_message, ended.completed_at
+    SELECT ended.queue_name, ended.job_name, ended.tenant_id, ended.completed_at, @end_columns(ended)
     FROM jobs_completed AS ended
     WHERE ended.fingerprint = @expired()
         AND ended.completed_at > %(since)s::timestamptz

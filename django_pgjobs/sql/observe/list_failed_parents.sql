@@ -15,7 +15,7 @@ WITH RECURSIVE chain AS (
         coalesce(job.fingerprint, ''), @failed_parent(job)
     FROM chain
     CROSS JOIN LATERAL (
-        SELECT ended.id, ended.job_name, ended.queue_name, ended.status, ended.fingerprint, ended.error_class, ended.error_message
+        SELECT ended.id, ended.job_name, ended.queue_name, ended.status, @end_columns(ended)
         FROM jobs_completed AS ended
         WHERE ended.completed_at > %(since)s::timestamptz
             AND @has_failed(ended)

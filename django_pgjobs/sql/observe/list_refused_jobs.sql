@@ -20,7 +20,7 @@ WITH refused AS (
     LIMIT %(most)s::integer
 )
 SELECT job.job_name,
-    coalesce((array_agg(refused.error_message ORDER BY refused.finished_at DESC))[1], '') AS reason,
+    coalesce((array_agg(@without_advice(refused.error_message) ORDER BY refused.finished_at DESC))[1], '') AS reason,
     (array_agg(refused.error_class ORDER BY refused.finished_at DESC))[1] AS error_class,
     count(DISTINCT job.id)::integer AS jobs,
     count(DISTINCT nullif(job.tenant_id, 0))::integer AS tenants,

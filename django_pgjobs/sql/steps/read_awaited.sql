@@ -13,14 +13,13 @@
 -- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
 WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
 finished AS MATERIALIZED (
-    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload, job.fingerprint
+    SELECT job.id, job.job_name, job.status, job.result, job.payload, @end_columns(job)
     FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
 ),
--- Only the reason from cancel_superseded names the job that took over. The record of the key moves on, and expires.
 superseded AS MATERIALIZED (
-    SELECT substring(job.error_message, '[0-9]{1,19}')::bigint AS successor_id
+    SELECT @cause_id(job) AS successor_id
     FROM finished AS job
-    WHERE %(kind)s::text = 'job' AND @is_unneeded(job) AND starts_with(job.error_message, @SUPERSEDED_BY)
+    WHERE %(kind)s::text = 'job' AND @was_superseded(job)
 ),
 found AS MATERIALIZED (
     SELECT @reported_columns(job), %(kind)s::text = 'job' OR NOT @is_unneeded(job) AS is_reported

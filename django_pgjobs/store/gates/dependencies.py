@@ -52,6 +52,7 @@ class ResolvedJob:
         reason: the reason, if it has to be cancelled.
         needs_lock: a redrive could change its fate, so it is decided after begin_cancellations.
         is_unneeded: its cancellation is no failure.
+        cause_id: the job or batch that the reason names.
     """
 
     id: JobId
@@ -60,6 +61,7 @@ class ResolvedJob:
     reason: str | None
     needs_lock: bool
     is_unneeded: bool
+    cause_id: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

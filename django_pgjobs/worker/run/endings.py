@@ -217,7 +217,7 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
     The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
     """
     message = "%s The job is requeued for a worker with newer code. id=%s"
-    log(logging.WARNING, message, problem, attempt.job.id)
+    log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
     return _postponed(attempt, error_class, problem)
 
 
