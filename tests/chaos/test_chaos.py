@@ -23,6 +23,7 @@ def test_no_guarantee_is_broken(tmp_path):
 
 
 @pytest.mark.thorough
+@pytest.mark.usefixtures("original_settings")
 def test_workers_that_have_lost_their_jobs_are_fenced_off(tmp_path):
     verdict = run_zombies(tmp_path)
 

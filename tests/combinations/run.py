@@ -13,6 +13,7 @@ import django_pgjobs
 from tests.combinations import ledger
 from tests.fix_workers import ROOT
 from tests.reports import observer
+from tests.suite_settings import ORIGINAL
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION
 
@@ -36,6 +37,7 @@ def play(folder, seed, scenarios, code=CURRENT_CODE):
     settings = {"fsync": False, "full_page_writes": False}
     with PostgresServer.ephemeral(version=version, settings=settings) as server:
         environment = os.environ | {
+            **({} if code == CURRENT_CODE else ORIGINAL),
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.combinations.settings",
             "PYTHONPATH": os.pathsep.join([str(folder), str(ROOT)]),

@@ -8,6 +8,7 @@ from datetime import timedelta
 import environ
 
 from tests.interruptions.cases import WAVE
+from tests.suite_settings import base_settings
 
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
@@ -28,6 +29,7 @@ LOGGING = {
     "loggers": {"shop": {"handlers": ["file"], "level": "INFO", "propagate": False}},
 }
 PGJOBS = {
+    **base_settings(),
     "LEASE_DURATION": timedelta(minutes=5),
     # Each wave waits for its metrics, which a heartbeat writes.
     "HEARTBEAT_INTERVAL": timedelta(seconds=1),

@@ -39,6 +39,7 @@ def test_the_package_agrees_with_the_model():
 @pytest.mark.thorough
 @pytest.mark.process
 @pytest.mark.slow
+@pytest.mark.usefixtures("original_settings")
 def test_rare_games_agree_too():
     """A fallback is redriven beside a duplicate, and a retry that is due is postponed."""
     assert run_driver(seed=4, games=[46, 72])["cases"] == []

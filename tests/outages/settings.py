@@ -6,6 +6,8 @@ from datetime import timedelta
 
 import environ
 
+from tests.suite_settings import base_settings
+
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
 INSTALLED_APPS = [
@@ -23,6 +25,7 @@ DATABASES = {
     }
 }
 PGJOBS = {
+    **base_settings(),
     "CELERY_APP": "tests.outages.jobs.app",
     "LEASE_DURATION": timedelta(minutes=5),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.25),
