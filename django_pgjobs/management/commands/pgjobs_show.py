@@ -99,7 +99,8 @@ def _facts_of_history(history: JobHistory) -> dict[str, Any]:
 
 def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
-    details = {name: getattr(job, name, None) for name in (*names, "log")}
+    causes = ("end_reason", "cause_id", "cause_gate")
+    details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
     details["result"] = unguard_result(details["result"])
     if (task_id := task_id_of(job.meta)) is None:
         return details
