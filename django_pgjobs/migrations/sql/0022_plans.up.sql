@@ -1,4 +1,4 @@
--- 0021_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0022_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
@@ -392,7 +392,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_236b40e4(bigint[], bigint[], jsonb[], text[], text, timestamptz)
+CREATE FUNCTION pgjobs_plan_complete_jobs_9166388e(bigint[], bigint[], jsonb[], text[], text, timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -424,11 +424,15 @@ RETURN QUERY WITH finished AS (
         NULL AS error_message,
         NULL AS fingerprint,
         given.result,
-        given.log
+        given.log,
+        NULL AS end_reason,
+        NULL AS cause_id,
+        NULL AS cause_gate
 )
 INSERT INTO jobs_completed (
     id, job_name, tenant_id, queue_name, priority, fence_token, attempt, max_attempts, claims, payload, payload_version, meta, group_key, idempotency_key, batch_id, created_at, scheduled_at, expires_at, started_at, generation, locked_by, locked_at,
-    status, completed_at, error_class, error_message, fingerprint, result, log
+    status, completed_at, error_class, error_message, fingerprint, result, log,
+    end_reason, cause_id, cause_gate
 )
 SELECT finished.id, finished.job_name, finished.tenant_id, finished.queue_name, finished.priority, finished.fence_token, finished.attempt, finished.max_attempts, finished.claims, finished.payload, finished.payload_version, finished.meta, finished.group_key, finished.idempotency_key, finished.batch_id, finished.created_at, finished.scheduled_at, finished.expires_at, finished.started_at, finished.generation, finished.locked_by, finished.locked_at,
     finished.status::job_status,
@@ -437,7 +441,10 @@ SELECT finished.id, finished.job_name, finished.tenant_id, finished.queue_name, 
     finished.error_message,
     finished.fingerprint,
     finished.result::jsonb,
-    finished.log
+    finished.log,
+    finished.end_reason,
+    finished.cause_id::bigint,
+    finished.cause_gate
 FROM finished
 RETURNING id,
     status,

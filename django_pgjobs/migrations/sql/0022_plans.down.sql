@@ -1,8 +1,8 @@
--- 0021_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0022_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_complete_jobs_236b40e4;
+DROP FUNCTION pgjobs_plan_complete_jobs_9166388e;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec;
 
