@@ -6,15 +6,27 @@ import copy
 import os
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from itertools import cycle
 
 import psycopg
 import pytest
 from django.db import connections
 
+from tests.chaos.proxy import Proxy
 from tests.fix_database import url_of
 from tools.pgbouncer import PgBouncer, PgBouncerError, find_pgbouncer
 
 Pooler = Callable[..., AbstractContextManager[PgBouncer]]
+
+
+class Balancer(Proxy):
+    """One address for several poolers, which get its connections in turn."""
+
+    def __init__(self, *poolers: PgBouncer) -> None:
+        super().__init__(0)
+        self._ports = cycle(one.port for one in poolers)
+
+    _server_port = property(lambda self: next(self._ports), lambda self, port: None)
 
 
 @pytest.fixture(scope="session")

@@ -86,7 +86,9 @@ class _InlineFeed(Feed):
         self.finisher.output = _InlineWriter(self.session, self._worker.id, wake=lambda: None)
         return self.finisher.output
 
-    def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
+    def _new_session(
+        self, purpose: str, longest_response: timedelta | None = None, *, listens: bool = False
+    ) -> Session:
         return self.session
 
 

@@ -169,6 +169,7 @@ class Feed:
             session=self._new_session(
                 "listen heartbeat" if self._heartbeat_listens else "heartbeat",
                 max(settings.lease_duration / 3, _HEARTBEAT_TIMEOUT),
+                listens=self._heartbeat_listens,
             ),
             listener=self._listener if self._heartbeat_listens else None,
             worker_id=self._worker.id,
@@ -195,7 +196,7 @@ class Feed:
             session=Session(
                 settings.listen_database or settings.database,
                 f"pgjobs listen {self._worker.id}",
-                replace(SessionOptions.from_settings(settings), keeps_state=True),
+                replace(SessionOptions.from_settings(settings), keeps_state=True, listens=True),
             ),
             channel=self._channel,
             wake=self.claimer.note_notified,
@@ -270,11 +271,15 @@ class Feed:
             release_stalled=self._worker.release_stalled,
         )
 
-    def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
+    def _new_session(
+        self, purpose: str, longest_response: timedelta | None = None, *, listens: bool = False
+    ) -> Session:
         return Session(
             self._settings.database,
             f"pgjobs {purpose} {self._worker.id}",
-            SessionOptions.from_settings(self._settings, longest_response=longest_response),
+            SessionOptions.from_settings(
+                self._settings, longest_response=longest_response, listens=listens
+            ),
         )
 
     def _prefer(self, queue: str) -> int:

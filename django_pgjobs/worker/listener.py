@@ -15,8 +15,9 @@ import psycopg
 from psycopg import sql
 
 from ..store.connections.bounded import wait_for_notifications
+from ..store.connections.poolers import note_polling
 from ..store.connections.sessions import Session
-from ..store.connections.stateless import is_stateless
+from ..store.connections.stateless import may_listen
 from .service_thread import ServiceThread
 
 #: Seconds that a thread waits for a notification before it checks whether to stop.
@@ -66,9 +67,10 @@ class Listener(ServiceThread):
 
     def listen_on(self, connection: psycopg.Connection[Any], seconds: float) -> bool:
         """Listen in the calling thread for at most ``seconds``. Return False if it can't."""
-        self._is_hosted = not is_stateless(connection)
+        self._is_hosted = may_listen(connection)
         if not self._is_hosted or self._stopping.is_set():
             return False
+        note_polling(self._session.alias, polls=False)
         self._hosted.receive(connection, min(seconds, _LONGEST_WAIT))
         return True
 
@@ -76,13 +78,15 @@ class Listener(ServiceThread):
         if self._is_hosted:
             self._session.close()
             self._stopping.wait(_LONGEST_WAIT)
-        elif is_stateless(self._session.connection):
+        elif not may_listen(self._session.connection):
             # A later connection may have a session of its own. The heartbeat can't try that,
             # because a full pool might not give it another one.
             self._session.close()
+            note_polling(self._session.alias, polls=True)
             self._wake("")
             self._stopping.wait(_CHECK_EVERY)
         else:
+            note_polling(self._session.alias, polls=False)
             self._own.receive(self._session.connection, _LONGEST_WAIT)
 
 
@@ -97,13 +101,18 @@ class _Receiver:
 
     def receive(self, connection: psycopg.Connection[Any], seconds: float) -> None:
         """Pass on the notifications that have arrived, or wait up to ``seconds`` for one."""
-        is_new = connection is not self._listening
-        # Repeating it changes nothing, but detects a connection that was dropped silently.
-        if is_new or monotonic() >= self._check_at:
+        if connection is not self._listening:
             connection.execute(sql.SQL("LISTEN {}").format(sql.Identifier(self._channel)))
             self._listening = connection
             self._check_at = monotonic() + _CHECK_EVERY
-        if is_new:
             self._wake("")
+        elif monotonic() >= self._check_at:
+            # This detects a connection that was dropped silently, or that has lost its session.
+            # FOR UPDATE keeps a read/write-splitting proxy from sending it to a standby.
+            channels = connection.execute("SELECT * FROM pg_listening_channels() FOR UPDATE")
+            if (self._channel,) not in channels.fetchall():
+                connection.close()
+                return
+            self._check_at = monotonic() + _CHECK_EVERY
         for queue in wait_for_notifications(connection, seconds):
             self._wake(queue)

@@ -20,7 +20,7 @@ from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
-from ..store.connections.poolers import is_direct, report_pooler
+from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.connections.stateless import is_stateless
 from ..store.execute import WorkerId
@@ -105,8 +105,9 @@ def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:
     try:
         with connect(alias, "pgjobs start", SessionOptions.from_settings(settings)) as connection:
             if is_stateless(connection):
-                report_pooler(alias)
-            elif not is_direct(connection):
+                # The worker logs the pooler if it has to poll.
+                return
+            if not is_direct(connection):
                 logger.info("Database %r is reached through a pooler in session mode.", alias)
             elif needed:
                 for sentence in explain_shortage(needed, read_connection_limits(connection)):

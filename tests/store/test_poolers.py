@@ -1,9 +1,10 @@
-"""With the default settings, a connection finds out by itself whether it may keep state."""
+"""What a connection may leave in its server session behind a pooler."""
 
 from __future__ import annotations
 
 import json
 from contextlib import ExitStack, closing, contextmanager
+from random import Random
 
 import psycopg
 import pytest
@@ -11,12 +12,14 @@ from django.db import connections
 
 from django_pgjobs.celery.connections import _new_connection
 from django_pgjobs.maintenance.bloat.reindexer import Reindexer
-from django_pgjobs.store.connections.sessions import Session, connect
+from django_pgjobs.store.connections.sessions import Session, SessionOptions, connect
 from django_pgjobs.store.connections.stateless import StatelessConnection
 from django_pgjobs.store.maintenance.upkeep import read_clock
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.worker.listener import Listener
 from tests import factories
-from tests.fix_pgbouncer import session_state
+from tests.fix_pgbouncer import Balancer, session_state
+from tests.fix_workers import wait_until
 from tests.observability.test_behind_a_pooler import output_of
 
 pytestmark = pytest.mark.slow
@@ -41,12 +44,18 @@ def behind(pooler, connection, monkeypatch):
     assert keeps_state()
 
 
+@pytest.fixture
+def session_pooling(settings):
+    settings.PGJOBS = {"SESSION_POOLING": True}
+
+
 def keeps_state():
     with connect("default", "pgjobs test") as connection:
         return not isinstance(connection, StatelessConnection)
 
 
 @pytest.mark.parametrize(("size", "round_robin"), [(1, 0), (3, 0), (2, 1), (3, 1)])
+@pytest.mark.usefixtures("session_pooling")
 def test_transaction_mode_is_detected_whichever_session_comes_next(behind, size, round_robin):
     with behind(size, server_round_robin=round_robin) as client:
         with ExitStack() as busy:
@@ -56,6 +65,7 @@ def test_transaction_mode_is_detected_whichever_session_comes_next(behind, size,
         assert not keeps_state()
 
 
+@pytest.mark.usefixtures("session_pooling")
 def test_session_mode_keeps_state_until_the_pooler_restarts_in_transaction_mode(behind):
     with behind(2, pool_mode="session"):
         assert keeps_state()
@@ -63,11 +73,13 @@ def test_session_mode_keeps_state_until_the_pooler_restarts_in_transaction_mode(
         assert not keeps_state()
 
 
+@pytest.mark.usefixtures("session_pooling")
 def test_a_pooler_with_no_room_for_the_test_gets_no_state(behind):
     with behind(max_client_conn=1):
         assert not keeps_state()
 
 
+@pytest.mark.usefixtures("session_pooling")
 def test_a_session_adapts_when_it_loses_a_prepared_statement(behind, connection):
     with (
         behind(2, pool_mode="session", admin_users=connection.info.user) as client,
@@ -115,3 +127,90 @@ def test_no_index_is_rebuilt_through_a_pooler(behind, connection):
         reindexer.wait()
 
         assert session_state(client()) == {}
+
+
+def test_session_mode_gets_no_state_without_the_setting(behind):
+    with behind(2, pool_mode="session"):
+        assert not keeps_state()
+
+
+def test_an_error_in_statement_mode_keeps_its_type_and_the_connection(behind):
+    with behind(pool_mode="statement"), connect("default", "pgjobs test") as pooled:
+        with pytest.raises(psycopg.errors.DivisionByZero):
+            pooled.execute("SELECT 1 / 0")
+
+        assert read_clock(pooled)
+
+
+def connect_to_listen():
+    return closing(connect("default", "pgjobs test", SessionOptions(listens=True)))
+
+
+def new_listener():
+    session = Session("default", "pgjobs test")
+    return Listener(session=session, channel="news", wake=print, random=Random(1), is_hosted=True)
+
+
+def listens():
+    with connect_to_listen() as pooled:
+        return new_listener().listen_on(pooled, 0)
+
+
+@pytest.fixture
+def behind_two(pooler, monkeypatch):
+    """Put two poolers at the address of the default alias. Yield the first."""
+
+    @contextmanager
+    def behind_two(first, second):
+        with (
+            pooler(**first) as one,
+            pooler(**second) as other,
+            Balancer(one, other) as balancer,
+            monkeypatch.context() as patch,
+        ):
+            patch.setitem(connections["default"].settings_dict, "PORT", balancer.port)
+            yield one
+
+    return behind_two
+
+
+SESSION = {"size": 3, "pool_mode": "session"}
+
+
+@pytest.mark.parametrize("second", [{"size": 1}, SESSION], ids=["transaction", "session"])
+def test_another_pooler_at_the_address_causes_no_stray_listen(behind_two, connection, second):
+    with behind_two({"size": 1}, second) as first:
+        listens()
+
+        with psycopg.connect(first.url(connection.info.dbname), autocommit=True) as client:
+            assert session_state(client) == {}
+
+
+def test_several_poolers_in_session_mode_allow_listening(behind_two):
+    with behind_two(SESSION, SESSION):
+        wait_until(listens, "a connection listens")
+
+
+def test_a_pooler_that_resets_nothing_allows_listening_only_as_listen_database(behind, settings):
+    with behind(**SESSION, server_reset_query=""):
+        assert not listens()
+        settings.PGJOBS = {"LISTEN_DATABASE": "default"}
+        assert listens()
+
+
+@pytest.mark.usefixtures("session_pooling")
+def test_listen_is_not_repeated_in_another_session_after_a_change_of_mode(behind, connection):
+    with (
+        behind(2, pool_mode="session", admin_users=connection.info.user) as client,
+        connect_to_listen() as pooled,
+    ):
+        listener = new_listener()
+        assert listener.listen_on(pooled, 0)
+        client("pgbouncer").execute("SET pool_mode = 'transaction'")
+        read_clock(pooled)
+        with client().transaction():
+            listener._hosted._check_at = 0
+            listener.listen_on(pooled, 0)
+
+            assert session_state(client()) == {}
+            assert pooled.closed

@@ -31,7 +31,7 @@ from ...store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from ...store.connections.bounded import wait_for_notifications
 from ...store.connections.lending import borrow_instead_of
 from ...store.connections.sessions import Session, SessionOptions, connect_beside
-from ...store.connections.stateless import is_stateless
+from ...store.connections.stateless import may_listen
 from ...store.outages import is_unavailable
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -160,7 +160,8 @@ class _OnDemand:
         from ...worker.outages import Outage  # noqa: PLC0415
 
         settings, worked_at = bus_settings(), monotonic()
-        alias, options = settings.database, SessionOptions.from_settings(settings)
+        alias = settings.database
+        options = SessionOptions.from_settings(settings, listens=self._listens)
         if self._listens and settings.listen_database:
             alias, options = settings.listen_database, replace(options, keeps_state=True)
         outage = Outage("Passing on Celery's events and commands failed")
@@ -197,7 +198,7 @@ class _Reader(_OnDemand):
 
     def _step(self, session: Session) -> None:
         connection, is_quiet = session.connection, False
-        if is_stateless(connection):
+        if not may_listen(connection):
             sleep(_POLL_UNNOTIFIED)
         elif connection is self._listening:
             is_quiet = not wait_for_notifications(connection, _POLL_EVERY)

@@ -15,7 +15,7 @@ from ...conf import PgJobsSettings
 from ...definitions.registry import registry
 from ...store.connections.backends import read_pool_sizes
 from ...store.connections.sessions import SessionOptions, connect
-from ...store.connections.stateless import is_stateless
+from ...store.connections.stateless import may_listen
 from ...store.maintenance.partitions import list_publications
 from ...store.maintenance.sequences import list_lagging_sequences
 from ...store.maintenance.upkeep import read_clock
@@ -50,11 +50,11 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
     if not settings.listen:
         return Check("listen", name, _("disabled; workers poll"), rule)
     alias = settings.listen_database or settings.database
-    options = replace(SessionOptions.from_settings(settings), keeps_state=True)
+    options = replace(SessionOptions.from_settings(settings), keeps_state=True, listens=True)
     with connect(alias, "pgjobs doctor", options) as listener:
-        if is_stateless(listener) and not settings.listen_database:
+        if not may_listen(listener) and not settings.listen_database:
             return Check("listen", name, _("behind a pooler; workers poll"), rule)
-        arrives = not is_stateless(listener) and _is_notified(listener, connection)
+        arrives = may_listen(listener) and _is_notified(listener, connection)
     finding = Finding(
         _("The notifications that wake idle workers do not arrive."),
         _(

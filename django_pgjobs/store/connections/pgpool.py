@@ -7,9 +7,11 @@ See https://www.pgpool.net/docs/latest/en/html/restrictions.html
 from __future__ import annotations
 
 import socket
+from contextlib import nullcontext
 from typing import Any, Final
 
 import psycopg
+from psycopg.pq import TransactionStatus
 
 #: Follows the job's comment in a handler's queries, for a force stop from a direct connection.
 PGPOOL_COMMENT: Final = "/* pgpool */"
@@ -18,8 +20,7 @@ PGPOOL_COMMENT: Final = "/* pgpool */"
 def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection leads through Pgpool-II. If not, the server logs an error."""
     try:
-        with connection.transaction():
-            _ask(connection, "SHOW pool_version /* pgjobs: an error only means no Pgpool-II */")
+        _ask(connection, "SHOW pool_version /* pgjobs: an error only means no Pgpool-II */")
     except psycopg.errors.UndefinedObject:
         return False
     return True
@@ -30,11 +31,15 @@ def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
     with socket.socket(fileno=socket.dup(connection.fileno())) as link:
         address = link.getsockname()
     ports = address[1] if isinstance(address, tuple) else None, connection.info.port
-    with connection.transaction():
-        return _ask(connection, "SELECT inet_client_port(), current_setting('port')::int") != ports
+    return _ask(connection, "SELECT inet_client_port(), current_setting('port')::int") != ports
 
 
 def _ask(connection: psycopg.Connection[Any], query: str) -> object:
+    # A pooler in statement mode refuses transactions, so open one only to protect the caller's.
+    is_alone = (
+        connection.autocommit and connection.info.transaction_status == TransactionStatus.IDLE
+    )
+    block = nullcontext() if is_alone else connection.transaction()
     # Pgpool-II answers its own commands only in the simple protocol, which this cursor uses.
-    with psycopg.ClientCursor(connection) as cursor:
+    with block, psycopg.ClientCursor(connection) as cursor:
         return cursor.execute(query.encode()).fetchone()

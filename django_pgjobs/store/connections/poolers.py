@@ -1,35 +1,65 @@
-"""Detect a pooler in transaction mode, before a connection leaves any state on the server.
+"""Decide what a connection may leave in its server session, without leaving anything there.
 
 A pooler makes up the process id that it tells its clients, so one query shows that there is one.
-It doesn't tell its mode, and trying ``SET`` or ``LISTEN`` would leave them to other clients. So
-two connections keep asking which server process they have. In session mode, each always has its
-own. In transaction mode, the pooler hands out its sessions no matter who asks.
+It doesn't tell its mode. Two connections that share a server process prove transaction mode, but
+two that don't prove nothing, because one address may lead to several poolers.
+
+So parameters and prepared statements need ``SESSION_POOLING``. ``LISTEN`` is also allowed in a
+server session that the pooler was seen to reset when its client disconnected, and not before.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from functools import cache
+from time import monotonic, sleep
 from typing import Any, Final
 
 import psycopg
 
+from ...conf import get_settings, get_shards
 from ..execute import Executor, fetch_value
+from .bounded import BoundedConnection
 
 logger = logging.getLogger("django_pgjobs")
+
+_Opener = Callable[[], BoundedConnection]
 
 #: Which of the two connections asks next. It is irregular, so that no rotation of a pool matches
 #: it, and long, because a busy pool can match each turn by chance.
 _TURNS: Final = "011010011001011010010110"
 
+#: Seconds that a probe waits for a server session, and after which a search gives up.
+PROBE_TIMEOUT: Final = 2.0
+
+#: The most connections that a search for a reset session opens, one at a time.
+_MOST_TRIES: Final = 8
+
+#: Seconds between checks of whether a pooler has reset a session.
+_RESET_PAUSES: Final = (0.002, 0.01, 0.04, 0.15, 0.3)
+
 _pooled: Final[set[str]] = set()
+_polling: Final[set[str]] = set()
 
 
-def is_transaction_pooled(alias: str) -> bool:
-    """Return whether this process has found a pooler in transaction mode in front of ``alias``."""
+def is_behind_pooler(alias: str) -> bool:
+    """Return whether this process has found a pooler in front of ``alias``."""
     return alias in _pooled
+
+
+def must_poll(alias: str) -> bool:
+    """Return whether a pooler keeps this process's worker from listening on ``alias``."""
+    return alias in _polling
+
+
+def note_polling(alias: str, *, polls: bool) -> None:
+    """Set the result of ``must_poll``."""
+    if polls:
+        _polling.add(alias)
+    else:
+        _polling.discard(alias)
 
 
 def read_backend(connection: Executor) -> int:
@@ -37,37 +67,44 @@ def read_backend(connection: Executor) -> int:
     return int(fetch_value(connection, "observe/read_backend", {}))
 
 
+def read_last_query(connection: Executor, pid: int) -> str:
+    """Return the latest statement of a session. See sql/observe/read_last_query.sql."""
+    return str(fetch_value(connection, "observe/read_last_query", {"pid": pid}))
+
+
 def is_direct(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection reaches the server without a pooler."""
     return read_backend(connection) == connection.info.backend_pid
 
 
-def has_own_session(
-    connection: psycopg.Connection[Any],
-    alias: str,
-    open_another: Callable[[], psycopg.Connection[Any]],
-) -> bool:
-    """Return whether a new connection is sure to keep its server session between transactions.
+def has_own_session(connection: BoundedConnection, alias: str, open_another: _Opener) -> bool:
+    """Return whether a new connection is direct, or has its own session according to a setting.
 
-    Both connections must use autocommit, and prepare nothing. Only transaction mode is remembered,
-    because a pooler may appear, or change its mode, between any two connections.
+    The setting is ignored if the pooler is seen to share sessions. Both connections must use
+    autocommit, and prepare nothing.
     """
     if is_direct(connection):
         _pooled.discard(alias)
+        _polling.discard(alias)
         return True
-    if alias in _pooled:
+    _pooled.add(alias)
+    if not _is_declared(alias):
         return False
     try:
         with closing(open_another()) as other:
-            if not _share_sessions(connection, other):
-                return True
+            return not _share_sessions(connection, other)
     except psycopg.OperationalError:
         if connection.closed:
             raise
         # The pool may be full. Keeping no state is safe in either mode.
         return False
-    _pooled.add(alias)
-    return False
+
+
+def _is_declared(alias: str) -> bool:
+    shards = get_shards().values()
+    return get_settings().session_pooling or any(
+        shard.settings.listen_database == alias for shard in shards
+    )
 
 
 def _share_sessions(*pair: Executor) -> bool:
@@ -79,17 +116,64 @@ def _share_sessions(*pair: Executor) -> bool:
     return False
 
 
+def find_reset_session(
+    observer: BoundedConnection, open_another: _Opener
+) -> BoundedConnection | None:
+    """Return a new connection to a session that its pooler resets on disconnect, or None."""
+    try:
+        return _search(observer, open_another)
+    except psycopg.OperationalError:
+        if observer.closed:
+            raise
+        return None
+
+
+def _search(observer: BoundedConnection, open_another: _Opener) -> BoundedConnection | None:
+    # A reset says nothing about other poolers at the address, so the same session must come back.
+    reset: set[int] = set()
+    deadline = monotonic() + PROBE_TIMEOUT
+    for earlier in range(_MOST_TRIES):
+        with ExitStack() as stack:
+            candidate = stack.enter_context(closing(open_another()))
+            if (pid := read_backend(candidate)) in reset:
+                stack.pop_all()
+                return candidate
+            if _share_sessions(observer, candidate):
+                return None
+            before = read_last_query(observer, pid)
+        after = _await_next_query(observer, pid, before)
+        if _is_reset(after) and not _is_reset(before):
+            reset.add(pid)
+        # Success takes two connections, however slow the network is.
+        if after == before or (earlier and monotonic() > deadline):
+            break
+    return None
+
+
+def _await_next_query(observer: Executor, pid: int, last: str) -> str:
+    for pause in _RESET_PAUSES:
+        sleep(pause)
+        if (query := read_last_query(observer, pid)) != last:
+            return query
+    return last
+
+
+def _is_reset(query: str) -> bool:
+    return query.upper().strip("; ") == "DISCARD ALL"
+
+
 def report_pooler(alias: str) -> None:
-    """Log a pooler in transaction mode, once in each process."""
-    if is_transaction_pooled(alias):
+    """Log that a pooler makes workers poll, once in each process."""
+    if must_poll(alias):
         _log_once(alias)
 
 
 @cache
 def _log_once(alias: str) -> None:
     logger.warning(
-        "Database %r is reached through a pooler in transaction mode, so idle workers poll for "
-        "jobs. To wake them at once, set PGJOBS['LISTEN_DATABASE'] to a direct connection. To "
+        "Database %r is reached through a pooler that may be in transaction mode, so idle workers "
+        "poll for jobs. To wake them at once, set PGJOBS['LISTEN_DATABASE'] to a direct "
+        "connection, or set PGJOBS['SESSION_POOLING'] = True if the pooler is in session mode. To "
         "silence this message, set PGJOBS['LISTEN'] = False.",
         alias,
     )

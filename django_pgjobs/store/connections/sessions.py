@@ -23,11 +23,13 @@ from .backends import open_through_backend
 from .bounded import BoundedConnection
 from .inherited import track
 from .intervals import IntervalLoader
-from .poolers import has_own_session
-from .stateless import StatelessConnection, StatelessCursor, settings_statement
-
-#: Seconds that the test of a pooler's mode waits for a second server session.
-_PROBE_TIMEOUT: Final = 2.0
+from .poolers import PROBE_TIMEOUT, find_reset_session, has_own_session
+from .stateless import (
+    ListeningConnection,
+    StatelessConnection,
+    StatelessCursor,
+    settings_statement,
+)
 
 #: Seconds to wait for a new connection.
 CONNECT_TIMEOUT: Final = 10
@@ -83,23 +85,30 @@ class SessionOptions:
     """Options of the connections of workers and maintenance.
 
     Attributes:
-        keeps_state: whether to keep session state, unless a pooler in transaction mode is found.
+        keeps_state: whether to keep session state, if the connection has its own session.
+        listens: whether to look for a session that allows LISTEN, if it is behind a pooler.
         statement_timeout: the server's timeout for each statement.
         response_timeout: how long to wait for a response before the connection is closed.
     """
 
     keeps_state: bool = True
+    listens: bool = False
     statement_timeout: timedelta = timedelta(seconds=30)
     response_timeout: timedelta = timedelta(seconds=45)
 
     @classmethod
     def from_settings(
-        cls, settings: PgJobsSettings, *, longest_response: timedelta | None = None
+        cls,
+        settings: PgJobsSettings,
+        *,
+        longest_response: timedelta | None = None,
+        listens: bool = False,
     ) -> Self:
         """Read the options from the settings. ``longest_response`` caps the response timeout."""
         response_timeout = settings.statement_timeout * RESPONSE_FACTOR
         return cls(
             keeps_state=settings.keeps_state,
+            listens=listens,
             statement_timeout=settings.statement_timeout,
             response_timeout=min(response_timeout, longest_response or response_timeout),
         )
@@ -195,7 +204,7 @@ def connect_beside(alias: str) -> BoundedConnection:
 
 
 def _open(alias: str, purpose: str, options: SessionOptions) -> BoundedConnection:
-    def open_bare(timeout: float = _PROBE_TIMEOUT) -> BoundedConnection:
+    def open_bare(timeout: float = PROBE_TIMEOUT) -> BoundedConnection:
         libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
         return _wrap(BoundedConnection, libpq, timeout)
 
@@ -203,10 +212,15 @@ def _open(alias: str, purpose: str, options: SessionOptions) -> BoundedConnectio
     try:
         if options.keeps_state and has_own_session(connection, alias, open_bare):
             return connection
+        searches = options.keeps_state and options.listens
+        found = find_reset_session(connection, open_bare) if searches else None
     except BaseException:
         connection.close()
         raise
-    return _wrap(StatelessConnection, take_libpq(connection), connection.response_timeout)
+    if found is None:
+        return _wrap(StatelessConnection, take_libpq(connection), connection.response_timeout)
+    connection.close()
+    return _wrap(ListeningConnection, take_libpq(found), connection.response_timeout)
 
 
 def _wrap(kind: type[BoundedConnection], libpq: PGconn, timeout: float) -> BoundedConnection:

@@ -1,14 +1,17 @@
-"""Stateless connections, for PgBouncer and other poolers in transaction mode.
+"""Stateless connections, for PgBouncer and other poolers.
 
-Such a pooler assigns a server session to a client for one transaction at a time. So each statement
+A pooler may assign a server session to a client for one transaction at a time. So each statement
 is sent together with the settings that it needs, as
 
 ::
 
-    BEGIN ISOLATION LEVEL READ COMMITTED; settings of this transaction; statement; COMMIT
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED; settings of this transaction; statement
 
 in one message of the simple protocol. Nothing is prepared, nothing is set for longer than the
 transaction. See https://www.pgbouncer.org/features.html#sql-feature-map-for-pooling-modes
+
+The server runs such a message as one implicit transaction. With BEGIN, an error would leave the
+transaction open, and a pooler in statement mode would close the connection.
 
 psycopg's pipeline would also take one round trip, but it sends a Flush after its Sync. If that
 reaches PgBouncer after the server session was released, the client is assigned another one and
@@ -36,12 +39,12 @@ logger = logging.getLogger("django_pgjobs")
 
 Params = Mapping[str, Any] | Sequence[Any] | None
 
-_BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
+_ISOLATION: Final = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 
 #: A transaction that only reads never gets a serialization failure at this level.
 SET_SNAPSHOT: Final = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
 
-#: Results before the first of a statement: those of BEGIN and of the settings.
+#: Results before the first of a statement: those of the isolation level and of the settings.
 _FIRST: Final = 2
 
 
@@ -77,9 +80,8 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
     ) -> Self:
         settings = settings_statement(connection.settings, is_local=True)
         bound = [self.mogrify(*statement) for statement in (settings, *statements)]
-        with _no_transaction_left(self.connection):
-            # A statement may end with a comment.
-            return super().execute("\n;".join([_BEGIN, *bound, "COMMIT"]).encode())
+        # A statement may end with a comment.
+        return super().execute("\n;".join([_ISOLATION, *bound]).encode())
 
 
 class StatelessConnection(BoundedConnection):
@@ -110,6 +112,15 @@ class StatelessConnection(BoundedConnection):
             self.execute(SET_SNAPSHOT)
             self.execute(*settings_statement(self.settings, is_local=True))
             yield
+
+
+class ListeningConnection(StatelessConnection):
+    """A stateless connection that may LISTEN, because its pooler resets the session afterward."""
+
+
+def may_listen(connection: psycopg.Connection[Any]) -> bool:
+    """Return whether LISTEN works on a connection, and reaches no other client."""
+    return isinstance(connection, ListeningConnection) or not is_stateless(connection)
 
 
 def is_stateless(connection: psycopg.Connection[Any]) -> bool:
@@ -172,16 +183,3 @@ def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[
     # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
     query = f"SELECT {calls} FOR UPDATE"
     return query.encode(), [text for setting in settings.items() for text in setting]
-
-
-@contextmanager
-def _no_transaction_left(connection: psycopg.Connection[Any]) -> Iterator[None]:
-    try:
-        yield
-    except BaseException:
-        if connection.info.transaction_status in {
-            TransactionStatus.INTRANS,
-            TransactionStatus.INERROR,
-        }:
-            connection.rollback()
-        raise

@@ -21,7 +21,7 @@ from time import monotonic
 from typing import Final
 
 from ...store.claim import list_queues, mark_idle, wake_idle_workers
-from ...store.connections.poolers import is_transaction_pooled, report_pooler
+from ...store.connections.poolers import must_poll, report_pooler
 from .context import ClaimContext
 
 #: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
@@ -204,7 +204,7 @@ class Sleeper(IdleBackoff):
         """Only poll while a pooler drops the notifications, and leave those to other workers."""
         settings = self._context.settings
         alias = settings.listen_database or settings.database
-        self._listens = settings.listen and not is_transaction_pooled(alias)
+        self._listens = settings.listen and not must_poll(alias)
         if not self._listens:
             report_pooler(alias)
             self.withdraw()

@@ -28,7 +28,7 @@ from ...adapters.psycopg import bounded
 from ...conf import get_shards
 from ...definitions.attempts.context import running_job
 from ...store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
-from ...store.connections.poolers import is_direct, is_transaction_pooled
+from ...store.connections.poolers import is_behind_pooler, is_direct
 from ...store.connections.sessions import SessionOptions, connect_beside
 from ...store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
 from ...store.monitoring.jobs import comment_of
@@ -76,7 +76,7 @@ def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
 def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
     """Keep a new transaction recognizable behind a pooler, if its queries have no comments."""
     shard, connection = get_shards().get(wrapper.alias), wrapper.connection
-    is_pooled = is_transaction_pooled(wrapper.alias) or (shard and not shard.settings.keeps_state)
+    is_pooled = is_behind_pooler(wrapper.alias) or (shard and not shard.settings.keeps_state)
     if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
         with wrapper.wrap_database_errors:
             # Unlike set_config(), this leaves the handler free to choose an isolation level.
