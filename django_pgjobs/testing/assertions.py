@@ -20,7 +20,7 @@ from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
-from ..job_columns import COLUMNS
+from ..job_columns import COLUMNS, DECLARED, fields_of
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
@@ -200,21 +200,19 @@ def _list_unfinished() -> str:
 def _describe(row: ActiveJob) -> str:
     """Return the code that would enqueue this job."""
     options = {
-        "queue": row.queue_name,
-        "priority": row.priority,
-        "tenant": row.tenant_id,
+        **{column.option: getattr(row, column.name) for column in COLUMNS if column.option},
         "delay": row.scheduled_at - row.created_at,
-        "idempotency_key": row.idempotency_key,
-        "group": row.group_key,
-        "batch": row.batch_id,
         "tags": (row.meta or {}).get("tags"),
         "meta": (row.meta or {}).get("data"),
     }
-    definition = registry.find(row.job_name)
-    if definition and row.queue_name == (definition.queue or get_settings().default_queue):
-        del options["queue"]
-    if definition and row.priority == definition.priority:
-        del options["priority"]
+    definition, conf = registry.find(row.job_name), get_settings()
+    defaults = {
+        "queue": definition and conf.default_queue,
+        "max_attempts": conf.default_max_attempts,
+    }
+    for name in fields_of(DECLARED):
+        if options[name] == (getattr(definition, name, None) or defaults.get(name)):
+            del options[name]
     given = {name: value for name, value in options.items() if value}
     return _call(row.job_name, given, stored_arguments(row))
 

@@ -14,6 +14,7 @@ from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
+from ...administration.operations.cloning import options_of_copy
 from ...celery.display import as_text, readable_arguments
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_connection
@@ -368,19 +369,17 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     return context | {
         "arguments": [(name, display(value)) for name, value in arguments.items()],
         "files": list(files.items()),
-        "code": None
-        if files
-        else code_of(
-            job.job_name,
-            definition,
-            arguments,
-            tenant=job.tenant_id,
-            queue=job.queue_name,
-            priority=job.priority,
-            tags=context["tags"],
-        ),
+        "code": None if files else _code_of(job, arguments),
         "clone_form": CloneForm(job) if definition else None,
     }
+
+
+def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | None:
+    try:
+        options = options_of_copy(job)
+    except UndecodablePayload:
+        return None
+    return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
 
 
 def _text_of(result: Any) -> str | None:

@@ -66,7 +66,7 @@ def clone(
         with on_shard(shard), transaction.atomic(using=shard):
             # Use the job's language, not the operator's.
             with translation.override((job.meta or {}).get("language")):
-                made = enqueue_copy(job.job_name, given, stored, **_options_of(job))
+                made = enqueue_copy(job.job_name, given, stored, **options_of_copy(job))
             if made.created:
                 record(
                     actor,
@@ -91,7 +91,8 @@ def _converted_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     return {}
 
 
-def _options_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+def options_of_copy(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return the arguments of ``using()`` that a copy of a job gets."""
     meta = job.meta or {}
     definition = registry.load(job.job_name)
     options = {column.option: getattr(job, column.name) for column in columns_of(CLONED)}

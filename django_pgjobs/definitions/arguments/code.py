@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID
 
 from ...conf import get_settings
+from ...job_columns import DECLARED, fields_of
 from ..definition import JobDefinition
 
 #: Longer calls are split over several lines.
@@ -27,21 +28,17 @@ def code_of(
     name: str,
     definition: JobDefinition | None,
     arguments: Mapping[str, Any],
-    *,
-    tenant: int,
-    queue: str | None = None,
-    priority: int | None = None,
-    tags: Sequence[str] = (),
+    **options: Any,
 ) -> str:
     """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
-    imports = _imports_of(list(arguments.values()))
-    options: dict[str, Any] = {"tenant": tenant} if tenant else {}
-    if queue not in {None, (definition and definition.queue) or get_settings().default_queue}:
-        options["queue"] = queue
-    if priority not in {None, definition.priority if definition else 0}:
-        options["priority"] = priority
-    if tags:
-        options["tags"] = list(tags)
+    defaults = {name: getattr(definition, name, None) for name in fields_of(DECLARED)}
+    defaults["queue"] = defaults["queue"] or get_settings().default_queue
+    options = {
+        option: value
+        for option, value in options.items()
+        if value is not None and (value or None) != (defaults.get(option) or None)
+    }
+    imports = _imports_of([*arguments.values(), *options.values()])
     if definition is None or not _is_importable(definition):
         imports.add("from django_pgjobs import enqueue")
         call = _call("enqueue", [repr(name), repr(dict(arguments))], options)
