@@ -52,7 +52,10 @@ class PgJobsConfig(AppConfig):
         registry.discoverer = discover
         registry.finders.append(partial(find_definition, registry))
         loading.add_scheme()
-        discovery.import_job_modules_last(self, settings.job_modules)
+        if settings.import_jobs_early:
+            discovery.import_job_modules(settings.job_modules)
+        else:
+            discovery.import_job_modules_last(self, settings.job_modules)
         if settings.outbox:
             from .outbox import jobs  # noqa: F401, PLC0415
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)

@@ -10,10 +10,13 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
+from traceback import walk_tb
 from typing import Final
 
 from django.apps import AppConfig, apps
@@ -21,6 +24,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules, module_has_submodule
 
+from .import_cycles import must_precede_ready
 from .registry import FailedImport, Registry
 
 logger: Final = logging.getLogger("django_pgjobs")
@@ -38,21 +42,52 @@ def import_job_modules_last(config: AppConfig, job_modules: Iterable[str]) -> No
     A later app may still change what they import: modeltranslation adds fields to the models,
     which a ModelForm would miss. Django has no signal for the end of startup.
     """
-    *_, last = apps.get_app_configs()
-    if last is config or apps.ready:
+    configs = list(apps.get_app_configs())
+    if configs[-1] is config or apps.ready:
         import_job_modules(job_modules)
         return
-    ready = last.ready
+    _postponed[:] = [job_modules]
+    for app in configs[configs.index(config) + 1 :]:
+        _wrap_ready(app, job_modules, is_last=app is configs[-1])
+
+
+def _wrap_ready(app: AppConfig, job_modules: Iterable[str], *, is_last: bool) -> None:
+    ready = app.ready
 
     def ready_and_import() -> None:
-        last.ready = ready  # type: ignore[method-assign]
-        ready()
-        _postponed.clear()
-        # Even after an early import, whose error an app may have caught.
-        import_job_modules(job_modules)
+        app.ready = ready  # type: ignore[method-assign]
+        with _explaining_cycles(job_modules):
+            _enter_cycles(app, job_modules)
+            ready()
+        if is_last:
+            _postponed.clear()
+            # Even after an early import, whose error an app may have caught.
+            import_job_modules(job_modules)
 
-    _postponed[:] = [job_modules]
-    last.ready = ready_and_import  # type: ignore[method-assign]
+    app.ready = ready_and_import  # type: ignore[method-assign]
+
+
+def _enter_cycles(app: AppConfig, job_modules: Iterable[str]) -> None:
+    """Import those of an app's job modules that its ``ready()`` would import too late."""
+    names = [f"{app.name}.jobs"] if module_has_submodule(app.module, "jobs") else []
+    for name in names + [one for one in job_modules if one.startswith(f"{app.name}.")]:
+        if name not in sys.modules and must_precede_ready(app, name):
+            import_module(name)
+
+
+@contextmanager
+def _explaining_cycles(job_modules: Iterable[str]) -> Iterator[None]:
+    try:
+        yield
+    except (AttributeError, ImportError) as error:
+        names = {*job_modules, *(f"{app.name}.jobs" for app in apps.get_app_configs())}
+        frames = walk_tb(error.__traceback__)
+        if any(frame.f_globals.get("__name__") in names for frame, _ in frames):
+            error.add_note(
+                "If this is a circular import that works when the job module is imported first, "
+                "set PGJOBS['IMPORT_JOBS_EARLY'] = True."
+            )
+        raise
 
 
 def import_job_modules(job_modules: Iterable[str]) -> None:
