@@ -7,8 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 import django
 
-#: False on Django 5.2 without the backport. The other names are then undefined.
-HAS_TASKS: Final = django.VERSION >= (6, 0) or find_spec("django_tasks") is not None
+from .adapters.versions import explain_outdated
+
+#: False on Django 5.2 if the backport is missing or too old. The other names are then undefined.
+HAS_TASKS: Final = django.VERSION >= (6, 0) or (
+    find_spec("django_tasks") is not None and not explain_outdated("django-tasks")
+)
 
 __all__ = [
     "HAS_TASKS",

@@ -2,6 +2,15 @@
 
 from __future__ import annotations
 
+from ..adapters.versions import explain_outdated
+from ..compat import HAS_TASKS
+
+if not HAS_TASKS:
+    raise ImportError(
+        explain_outdated("django-tasks")
+        or 'On Django 5.2, the backend needs the "tasks" extra: pip install django-tasks'
+    )
+
 from .backend import PgJobsBackend
 from .tasks import PgJobsTask
 

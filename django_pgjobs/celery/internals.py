@@ -12,7 +12,7 @@ from pkgutil import resolve_name
 from typing import Any, Final
 from weakref import ref
 
-from billiard.einfo import ExceptionWithTraceback  # type: ignore[import-untyped]
+from billiard import einfo  # type: ignore[import-untyped]
 from celery import _state, group, signals, states, uuid
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
@@ -27,7 +27,7 @@ CLIENT_NAMES: Final = {
     "celery.backends.base:Backend": "_ensure_not_eager",
     "celery.result:AsyncResult": "_maybe_set_cache get wait state status",
     "celery.result:ResultSet": "join join_native",
-    "celery:Celery": "_fixups",
+    "celery:Celery": "_fixups _autodiscover_tasks",
     "celery:Task": "_get_exec_options on_replace __trace__",
     "kombu.transport.virtual:Channel": "_get _put _size _purge _delete _inplace_augment_message",
 }
@@ -60,7 +60,22 @@ def list_apps() -> list[Any]:
 
 
 def import_tasks(app: Any) -> None:
-    """Import an app's task modules, without setting up Django and running its checks again."""
+    """Import the modules of ``autodiscover_tasks()``, ``imports`` and ``include``.
+
+    This doesn't send ``import_modules``, whose other receivers are a worker's startup code.
+    """
+    CLIENT.require()
+    for receiver in list_receivers("import_modules"):
+        if getattr(receiver, "fun", None) == app._autodiscover_tasks:
+            receiver()
+    for module in app.loader.default_modules:
+        app.loader.import_task_module(module)
+    app.finalize()
+
+
+@cache
+def import_tasks_as_worker(app: Any) -> None:
+    """Import as Celery's worker does, without setting up Django and running its checks again."""
     CLIENT.require()
     for fixup in _django_fixups(app):
         # Celery 5.7 connects it for one sender.
@@ -249,13 +264,28 @@ def stores_results(backend: Any) -> bool:
 
 def accepts_queue(app: Any, queue: str) -> bool:
     """Return whether an app can send tasks to a queue."""
-    return bool(app.amqp.queues.create_missing) or queue in app.amqp.queues
+    queues = _copy_amqp(app).queues
+    return bool(queues.create_missing) or queue in queues
+
+
+def list_queues(app: Any) -> list[Any]:
+    """Return the queues that an app knows."""
+    return list(_copy_amqp(app).queues.values())
 
 
 def queue_of(task: Any) -> str:
     """Return the queue to which a call without arguments or options is routed."""
-    name: str = task.app.amqp.router.route(dict(task._get_exec_options()), task.name)["queue"].name
+    amqp = _copy_amqp(task.app)
+    router = copy(amqp.router)
+    # Routing adds a missing queue, which a worker before Celery 5.7 would then consume and purge.
+    router.queues = amqp.Queues(list(router.queues.values()))
+    name: str = router.route(dict(task._get_exec_options()), task.name)["queue"].name
     return name
+
+
+def _copy_amqp(app: Any) -> Any:
+    """The original caches its queues and routes when they are read, and ignores later settings."""
+    return copy(app.amqp)
 
 
 def add_consumer_step(path: str) -> None:
@@ -338,7 +368,7 @@ def delivery_tag_in(args: Any) -> str:
 def error_in(info: Any) -> BaseException:
     """Return the exception of an ExceptionInfo."""
     error: BaseException = info.exception
-    return error.exc if isinstance(error, ExceptionWithTraceback) else error
+    return error.exc if isinstance(error, einfo.ExceptionWithTraceback) else error
 
 
 def has_custom_strategy(task: Any) -> bool:

@@ -94,7 +94,7 @@ def _find_imported_app() -> Any:
 
 
 def load_app() -> Any:
-    """Like ``find_app``, and import the app's tasks as Celery's worker does."""
+    """Like ``find_app``, and import the app's task modules."""
     if (app := find_app()) is not None:
         from .internals import import_tasks  # noqa: PLC0415
 

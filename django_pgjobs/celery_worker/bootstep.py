@@ -15,7 +15,7 @@ from ..celery import internals
 from ..celery.broker.options import TransportOptions
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
-from ..celery.moving.checks import list_option_problems, log_problems
+from ..celery.moving.checks import list_option_problems, list_task_problems, log_problems
 from ..celery.transport import BrokerUnavailable
 from ..conf import PgJobsSettings, get_settings
 from ..management.preflight import wait_for_schemas
@@ -84,7 +84,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         isolate_forks()
         if not is_test_run():
             # Celery runs the system checks, but doesn't show their warnings.
-            log_problems(list_option_problems(app))
+            log_problems(list_option_problems(app) + list_task_problems())
             checks = StartupChecks(
                 worker_id=worker.worker_id,
                 options=worker.options,

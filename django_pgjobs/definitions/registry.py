@@ -40,6 +40,7 @@ class Registry:
         discoverer: imports the remaining modules that may declare jobs, and returns the failures,
             or None if it is too early. Runs before the first answer that could depend on them.
             Several threads may run it at once, so it must tolerate what the others register.
+        worker_discoverer: finds the jobs that exist only after a worker's startup code has run.
         finders: each returns the definition of an unregistered name, or None. They may import.
         version: changes when a definition is added or removed, even while workers are running.
     """
@@ -48,6 +49,7 @@ class Registry:
         self.version = 0
         self.finders: list[Callable[[str], JobDefinition | None]] = []
         self.discoverer: Callable[[Registry], list[FailedImport] | None] | None = None
+        self.worker_discoverer: Callable[[Registry], None] | None = None
         self._definitions: dict[str, JobDefinition] = {}
         self._schedules: dict[tuple[str, int], Schedule] = {}
         # The module and thread that made each declaration, by job name or schedule key.
@@ -66,6 +68,13 @@ class Registry:
             self._failures = self.discoverer(self)
         finally:
             self._discovering.remove(thread)
+
+    def discover_as_worker(self) -> None:
+        """Run both discoverers, unless they have run. Not for checks, reports or pages."""
+        self.discover()
+        if discoverer := self.worker_discoverer:
+            discoverer(self)
+            self.worker_discoverer = None
 
     @property
     def failed_imports(self) -> list[FailedImport]:

@@ -52,6 +52,6 @@ installed: Final = WeakKeyDictionary[Registry, WorkerExtension]()
 
 
 def find_extension(registry: Registry) -> WorkerExtension | None:
-    """Return the extension for the workers of a registry, or None."""
-    registry.discover()
+    """Discover a starting worker's jobs, and return its extension, or None."""
+    registry.discover_as_worker()
     return installed.get(registry)

@@ -71,7 +71,7 @@ class TaskSearch:
 
     def _read_results(self) -> Iterator[tuple[str, Any]]:
         # The project's Celery app may register serializers.
-        registry.discover()
+        registry.discover_as_worker()
         results = CeleryResult.objects.using(first_shard()).filter(key__contains=_TASK_KEY)
         for key, value in _scan(results, "key"):
             prefix, _, task_id = key.partition(_TASK_KEY)
@@ -99,6 +99,8 @@ class _Call:
 
 def parameters_of(name: str) -> Sequence[str]:
     """Return the names of a task's positional parameters, or none if the task is unknown."""
+    # An erasure must not miss the arguments of a task that only workers import.
+    registry.discover_as_worker()
     definition = registry.find(name)
     return getattr(definition.function, PARAMETERS, list)() if definition else ()
 

@@ -16,9 +16,12 @@ from ...definitions.pools import THREADS
 from ...definitions.registry import registry
 from ...exceptions import InvalidHandler
 from ..broker.options import EXCHANGES, PRIORITY_ADVICE, ROUTING_EXCHANGES, TransportOptions
-from ..loading import find_app, is_transport_in_settings, load_app, uses_transport
+from ..loading import add_scheme, find_app, is_transport_in_settings, load_app, uses_transport
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
+
+#: The tag of the deployment check that imports the tasks.
+TASKS_TAG: Final = "pgjobs_celery"
 
 #: The oldest and the newest version of Celery that the tests have run with.
 _VERSIONS: Final = (5, 5), (5, 7)
@@ -27,13 +30,21 @@ _VERSIONS: Final = (5, 5), (5, 7)
 _NAMED: Final = 5
 
 
-def list_problems() -> list[CheckMessage]:
-    """Return what can't work, or works differently. Empty unless the transport is in use."""
+def list_problems(*, imports_tasks: bool = True) -> list[CheckMessage]:
+    """Return what can't work, or works differently. Empty unless the transport is in use.
+
+    Without ``imports_tasks``, only the settings are checked, and the app isn't finalized.
+    """
+    tasks: Mapping[str, Any] = {}
     is_wanted = is_transport_in_settings()
     try:
         app = find_app()
         if app is not None and (is_wanted := uses_transport(app)):
-            load_app()
+            from ..internals import CLIENT  # noqa: PLC0415
+
+            CLIENT.require()
+            add_scheme()
+            tasks = load_app().tasks if imports_tasks else {}
     except Exception as error:
         message = f"The Celery app or its tasks cannot be imported: {error!r}"
         return [Error(message, id="pgjobs.E040")] if is_wanted else []
@@ -43,12 +54,18 @@ def list_problems() -> list[CheckMessage]:
         hint = "Set PGJOBS['CELERY_APP'] to its dotted path."
         return [Error("No Celery app that uses the transport was found.", hint, id="pgjobs.E040")]
     return [
-        *(Error(message, hint, id="pgjobs.E041") for message, hint in _unusable_settings(app)),
-        *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(app)),
+        *(Error(text, hint, id="pgjobs.E041") for text, hint in _unusable_settings(app, tasks)),
+        *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(tasks)),
         *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
-        *_traps(app),
+        *_traps(app, tasks),
         *list_option_problems(app),
     ]
+
+
+def list_task_problems() -> list[CheckMessage]:
+    """Import the tasks, and return the problems that the settings alone don't show."""
+    known = list_problems(imports_tasks=False)
+    return [problem for problem in list_problems() if problem not in known]
 
 
 def list_option_problems(app: Any) -> list[CheckMessage]:
@@ -78,7 +95,7 @@ def list_worker_problems(app: Any) -> list[CheckMessage]:
     ]
 
 
-def _traps(app: Any) -> Iterator[CheckMessage]:
+def _traps(app: Any, tasks: Mapping[str, Any]) -> Iterator[CheckMessage]:
     from . import traps  # noqa: PLC0415
     from .differences import EXPLANATIONS  # noqa: PLC0415
 
@@ -89,7 +106,7 @@ def _traps(app: Any) -> Iterator[CheckMessage]:
     # E041 reports invalid options.
     with suppress(ImproperlyConfigured):
         options = TransportOptions.parse(conf.broker_transport_options)
-        locking = (task.name for task in app.tasks.values() if traps.find_locking_class(task))
+        locking = (task.name for task in tasks.values() if traps.find_locking_class(task))
         if names := [name for name in locking if not options.is_immediate(name)]:
             message = f"These tasks seem to take a lock in apply_async(): {_list(names)}."
             yield Warning(message, EXPLANATIONS["lock"], id="pgjobs.W044")
@@ -98,7 +115,7 @@ def _traps(app: Any) -> Iterator[CheckMessage]:
             yield Warning(f"{name} is not set.", EXPLANATIONS["broker_url"], id="pgjobs.W045")
 
 
-def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
+def _unusable_settings(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     conf = app.conf
     if conf.task_protocol == 1:
         yield "The transport cannot send tasks with task_protocol = 1.", "Remove that setting."
@@ -112,23 +129,25 @@ def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
     if get_settings().celery_queues:
         message = "PGJOBS['CELERY_QUEUES'] sends jobs to a broker, but its Celery app has none."
         yield message, "Remove that setting."
-    yield from _unusable_queues(app)
+    yield from _unusable_queues(app, tasks)
     try:
         options = TransportOptions.parse(conf.broker_transport_options)
     except ImproperlyConfigured as error:
         yield str(error), ""
         return
-    is_used = any(task.priority for task in app.tasks.values()) or conf.task_default_priority
+    is_used = any(task.priority for task in tasks.values()) or conf.task_default_priority
     if options.priorities is None and (
         is_used or any(one.get("priority") for one in _routes(app))
     ):
         yield "Tasks have priorities, whose order depends on the broker.", PRIORITY_ADVICE
 
 
-def _unusable_queues(app: Any) -> Iterator[tuple[str, str]]:
-    names = [getattr(task, "queue", None) for task in app.tasks.values()]
+def _unusable_queues(app: Any, tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    from ..internals import list_queues  # noqa: PLC0415
+
+    names = [getattr(task, "queue", None) for task in tasks.values()]
     names += [route.get("queue") for route in _routes(app)]
-    for queue in list(app.amqp.queues.values()):
+    for queue in list_queues(app):
         kind = "direct" if queue.exchange is None else queue.exchange.type
         if kind in ROUTING_EXCHANGES:
             names.append(queue.name)
@@ -152,11 +171,11 @@ def _routes(app: Any) -> Iterator[Mapping[str, Any]]:
                     yield options
 
 
-def _unusable_tasks(app: Any) -> Iterator[tuple[str, str]]:
+def _unusable_tasks(tasks: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     # It imports Celery.
     from ..running.definitions import definition_of  # noqa: PLC0415
 
-    for name, task in sorted(app.tasks.items()):
+    for name, task in sorted(tasks.items()):
         if (known := registry.find(name)) is not None and not known.is_foreign:
             hint = "Give the job another name with @job(name=…), or delete the task."
             yield f"{name!r} is the name of both a Celery task and a job.", hint

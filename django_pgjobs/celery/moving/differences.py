@@ -158,6 +158,6 @@ def _unsupported_settings(app: Any) -> Iterator[str]:
         yield "the rpc:// result backend"
     if conf.task_protocol == 1:
         yield "task_protocol = 1"
-    for queue in app.amqp.queues.values():
+    for queue in internals.list_queues(app):
         if queue.exchange is not None and queue.exchange.type not in EXCHANGES:
             yield f"the {queue.exchange.type} exchange {queue.exchange.name!r}"

@@ -48,7 +48,7 @@ def list_ignored_options(app: Any) -> Iterator[str]:
     """Yield the names of the broker options that have no effect. Their values may be secret."""
     for key in TransportOptions.list_ignored(app.conf.broker_transport_options):
         yield f"broker_transport_options[{key!r}]"
-    for queue in list(app.amqp.queues.values()):
+    for queue in internals.list_queues(app):
         names = [name for name in _QUEUE_OPTIONS if getattr(queue, name) is not None]
         # Every queue has priorities.
         names += [name for name in queue.queue_arguments or () if name != "x-max-priority"]
@@ -72,7 +72,7 @@ def _list_consumer_gaps(app: Any) -> Iterator[str]:
     for name, task in app.tasks.items():
         if internals.has_custom_strategy(task):
             yield f"the task {name} is called without its Strategy and may fail"
-    for queue in list(app.amqp.queues.values()):
+    for queue in internals.list_queues(app):
         if queue.exchange is not None and queue.exchange.type == "fanout":
             yield f"the broadcast queue {queue.alias or queue.name} isn't consumed"
     if orders_queues(app.conf.broker_transport_options):

@@ -9,6 +9,8 @@ from typing import Any
 from django.conf import settings as django_settings
 from django.core.management.base import CommandError
 
+from ...celery.discovery import prepare_worker
+from ...celery.moving.checks import TASKS_TAG
 from ...conf import get_settings
 from ...definitions.pools import PROCESSES, THREADS
 from ...worker.claim.queue_order import parse_queues
@@ -94,6 +96,12 @@ class Command(ServiceCommand):
             help="Also take jobs from the other shards while those given with --shard are idle.",
         )
         add_alive_file_option(parser)
+
+    def check(self, *args: Any, **kwargs: Any) -> None:
+        """Also check the Celery tasks, which other commands don't import."""
+        super().check(*args, **kwargs)
+        prepare_worker()
+        super().check(tags=[TASKS_TAG], include_deployment_checks=True)
 
     def serve(self, options: dict[str, Any]) -> Exit | None:
         if options["reload"]:

@@ -15,16 +15,17 @@ from django.core.files.storage import storages
 from django.db import connections, router
 from django.utils.module_loading import import_string
 
-from .celery.moving.checks import list_problems as list_celery_problems
-from .conf import find_function, get_settings, get_shards
-from .conf.strays import find_stray_settings
-from .definitions.arguments.encryption import key_problem
-from .definitions.attempts.middleware import find_factory
-from .definitions.discovery import has_cron_in_tasks_modules
-from .definitions.registry import registry
-from .definitions.schedules.mistakes import find_mistakes
-from .producer.wrappers import is_wrapped
-from .shards import on_shard
+from ..celery.moving import checks as celery_checks
+from ..conf import find_function, get_settings, get_shards
+from ..conf.strays import find_stray_settings
+from ..definitions.arguments.encryption import key_problem
+from ..definitions.attempts.middleware import find_factory
+from ..definitions.discovery import has_cron_in_tasks_modules
+from ..definitions.registry import registry
+from ..definitions.schedules.mistakes import find_mistakes
+from ..producer.wrappers import is_wrapped
+from ..shards import on_shard
+from . import libraries  # noqa: F401
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
 
@@ -99,9 +100,15 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
 
 
 @register()
-def check_celery_tasks(**kwargs: Any) -> list[CheckMessage]:
+def check_celery_settings(**kwargs: Any) -> list[CheckMessage]:
     """Check the Celery app, if it sends its tasks through our transport."""
-    return list_celery_problems()
+    return celery_checks.list_problems(imports_tasks=False)
+
+
+@register(celery_checks.TASKS_TAG, deploy=True)
+def check_celery_tasks(**kwargs: Any) -> list[CheckMessage]:
+    """Check its tasks. Not in every command: they may need libraries that only workers have."""
+    return celery_checks.list_task_problems()
 
 
 def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
@@ -125,42 +132,6 @@ def _problems_of_shards() -> list[CheckMessage]:
         if shard.settings.listen_database is not None:
             problems += _problems_of_database("LISTEN_DATABASE", shard.settings.listen_database)
     return problems
-
-
-@register()
-def check_driver(**kwargs: Any) -> list[CheckMessage]:
-    """Warn if psycopg2 is installed, because Django no longer uses it once psycopg 3 is."""
-    if find_spec("psycopg2") is None:
-        return []
-    return [
-        Warning(
-            "psycopg2 is installed, but Django now uses psycopg 3 for the whole project, because "
-            "django-pgjobs requires it. Code written for psycopg2 can fail: 'IN %s' with a tuple, "
-            "copy_expert(), psycopg2.extras and 'except psycopg2.Error'.",
-            hint="Port that code to psycopg 3, and uninstall psycopg2. If another package needs "
-            "it, add 'pgjobs.W002' to SILENCED_SYSTEM_CHECKS.",
-            id="pgjobs.W002",
-        )
-    ]
-
-
-@register()
-def check_backups(**kwargs: Any) -> list[CheckMessage]:
-    """Warn the users of django-dbbackup before they need a restore."""
-    if not apps.is_installed("dbbackup"):
-        return []
-    return [
-        Warning(
-            "django-dbbackup's dbrestore fails on a database that already has the job tables, "
-            "because pg_restore --clean can't drop the primary keys of their partitions. The "
-            "backups themselves are complete.",
-            hint="Restore into an empty database, or run this just before dbrestore: "
-            '"ALTER TABLE jobs_completed DROP CONSTRAINT jobs_completed_pkey; '
-            'ALTER TABLE job_attempts DROP CONSTRAINT job_attempts_pkey;". The restore creates '
-            "them again. Add that to your runbook, and 'pgjobs.W012' to SILENCED_SYSTEM_CHECKS.",
-            id="pgjobs.W012",
-        )
-    ]
 
 
 @register()
@@ -216,8 +187,8 @@ def check_stored_schedules(
 ) -> list[CheckMessage]:
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
-    from .administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
-    from .celery.connections import is_test_run  # noqa: PLC0415
+    from ..administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
+    from ..celery.connections import is_test_run  # noqa: PLC0415
 
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]
@@ -244,7 +215,7 @@ def check_row_security(
 ) -> list[CheckMessage]:
     """Warn if row-level security is enabled but does not apply to this process's role."""
     # Checks query the database only on request.
-    from .store.monitoring.server import read_schema_owner  # noqa: PLC0415
+    from ..store.monitoring.server import read_schema_owner  # noqa: PLC0415
 
     return [
         Warning(
@@ -266,7 +237,7 @@ def check_statement_timeout(
     databases: Sequence[str] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
     """Warn if the connections that producers and handlers use have no statement timeout."""
-    from .store.monitoring.server import read_statement_timeout  # noqa: PLC0415
+    from ..store.monitoring.server import read_statement_timeout  # noqa: PLC0415
 
     try:
         shards = get_shards()
@@ -293,7 +264,7 @@ def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]
     if not targets:
         return problems
     # Imported late, because importing the outbox declares jobs.
-    from .outbox.targets import get_target, warnings_of  # noqa: PLC0415
+    from ..outbox.targets import get_target, warnings_of  # noqa: PLC0415
 
     for name in targets:
         try:
