@@ -48,6 +48,11 @@ class PgJobsConfig(AppConfig):
             # Importing it tells workers how to find django.tasks tasks.
             from . import backend  # noqa: F401, PLC0415
 
+        if self.apps and self.apps.is_installed("dbbackup"):
+            from .management.restores import connect_to_dbbackup  # noqa: PLC0415
+
+            connect_to_dbbackup()
+
         settings = _settings_or_defaults()
         registry.discoverer = discover
         registry.finders.append(partial(find_definition, registry))

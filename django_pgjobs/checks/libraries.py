@@ -34,15 +34,15 @@ def check_driver(**kwargs: Any) -> list[CheckMessage]:
 
 @register()
 def check_backups(**kwargs: Any) -> list[CheckMessage]:
-    """Warn the users of django-dbbackup before they need a restore."""
-    if not apps.is_installed("dbbackup"):
+    """Warn if django-dbbackup is too old to announce a restore. See management/restores.py."""
+    if not apps.is_installed("dbbackup") or find_spec("dbbackup.signals"):
         return []
     return [
         Warning(
             "django-dbbackup's dbrestore fails on a database that already has the job tables, "
             "because pg_restore --clean can't drop the primary keys of their partitions. The "
             "backups themselves are complete.",
-            hint="Restore into an empty database, or run this just before dbrestore: "
+            hint="Upgrade to django-dbbackup 5, or run this just before dbrestore: "
             '"ALTER TABLE jobs_completed DROP CONSTRAINT jobs_completed_pkey; '
             'ALTER TABLE job_attempts DROP CONSTRAINT job_attempts_pkey;". The restore creates '
             "them again. Add that to your runbook, and 'pgjobs.W012' to SILENCED_SYSTEM_CHECKS.",
