@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from hashlib import blake2b
-from typing import Any, Self
+from typing import Any, Final, Self
 
 import psycopg
 from django.conf import settings
@@ -16,6 +16,11 @@ from ..store.connections.placeholders import numbered
 from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import Session
 from .frozen_clock import on_frozen_clock
+
+_FIND_PREPARED: Final = """
+    SELECT to_regtype('job_status')::oid,
+        (SELECT left(statement, 100) FROM pg_prepared_statements WHERE name = %s)
+"""
 
 
 class CallersSession(Session):
@@ -96,8 +101,12 @@ class _PreparingCursor(psycopg.ClientCursor[Any]):
         name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
         # Check every time. If the project has enabled psycopg's prepared statements, any rollback,
         # including a handler's, deallocates all of the session's statements.
-        super().execute("SELECT FROM pg_prepared_statements WHERE name = %s", [name])
-        if not self.rowcount:
-            super().execute(f"PREPARE {name} AS ".encode() + text)
+        ((type_id, prepared),) = super().execute(_FIND_PREPARED, [name]).fetchall()
+        # PostgreSQL plans again for new tables, but fails if a migration test recreates a type.
+        start = f"PREPARE {name} /* {type_id} */ AS "
+        if not (prepared or "").startswith(start):
+            if prepared:
+                super().execute(f"DEALLOCATE {name}".encode())
+            super().execute(start.encode() + text)
         values = f" ({', '.join(['%s'] * len(names))})" if names else ""
         return super().execute(f"EXECUTE {name}{values}".encode(), [params[n] for n in names])
