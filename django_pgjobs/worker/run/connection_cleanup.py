@@ -52,6 +52,7 @@ from .connection_watch import (
     watch_connection,
 )
 from .origins import Origin, check_not_fenced, fence
+from .other_threads import ConnectionCheck
 from .reporting import errors_logged, log
 from .session_state import leaves_state
 
@@ -80,6 +81,10 @@ class _Thread(threading.local):
     def note_connection(self, **kwargs: Any) -> None:
         """Receive ``connection_created``, which is sent in the thread that connects."""
         self.is_untouched = False
+
+    def is_slot(self) -> bool:
+        """Return whether this thread's connections are cleaned around each job."""
+        return self.kept is not None or self.is_shared
 
 
 _thread: Final = _Thread()
@@ -288,8 +293,9 @@ class QueryMonitor:
         if _is_borrowed(connection):
             return
         _watched[id(connection)] = connection
+        ConnectionCheck.install(connection, _thread.is_slot)
         # An embedded worker shares its process with the threads that serve requests.
-        if running_job() or _thread.kept is not None or _thread.is_shared:
+        if running_job() or _thread.is_slot():
             is_watched = watch_connection(connection.connection, connection.alias)
             connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
             if self._comments:

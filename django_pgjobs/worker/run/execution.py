@@ -54,6 +54,7 @@ from .ends import asend_signals, decide, decide_own, end, send_signals, success
 from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
+from .other_threads import ConnectionCheck
 from .programs import kill_programs, track_programs, waits_ended
 from .reporting import asend, send, sentry_scope
 from .starts import begin, needing_start, record_starts
@@ -317,6 +318,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
 
 
 def _enter(first: Attempt) -> None:
+    ConnectionCheck.note_job()
     set_running_job(first.context)
     # All jobs of a chunk have the same language: see claim/chunks.py.
     activate_language(first.job.meta)

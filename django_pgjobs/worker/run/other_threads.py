@@ -1,0 +1,111 @@
+"""Replace the dead connections of threads that outlive a job, but aren't the worker's own.
+
+Those are a module's executor, and the thread in which asgiref runs queries for ``asyncio.run()``.
+No other thread can know whether such a connection is in use. So its own thread checks it, in the
+place of Django's health check: before a cursor or a transaction, if a job has started since the
+last check.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, ClassVar, Final
+
+from django.core.signals import request_started
+from django.db import Error
+from django.dispatch import receiver
+
+from ...definitions.attempts.context import running_job
+from ...store.outages import is_unavailable
+from .session_state import leaves_state
+
+
+class _Thread(threading.local):
+    #: Whether Django has checked this thread's connections for a request. See embedded.py.
+    serves_requests = False
+
+
+_thread: Final = _Thread()
+
+
+@receiver(request_started)
+def _note_request(**kwargs: Any) -> None:
+    _thread.serves_requests = True
+
+
+class ConnectionCheck:
+    """The health check of one Django connection, and its execute wrapper.
+
+    Args:
+        is_slot: Returns whether the worker cleans the calling thread's connections itself.
+    """
+
+    _jobs_started: ClassVar[int] = 0
+
+    def __init__(self, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+        self._wrapper = wrapper
+        self._is_slot = is_slot
+        self._check_as_django = wrapper.close_if_health_check_failed
+        self._session: object = None
+        self._checked_after = 0
+        self._has_state = self._was_refused = False
+
+    @classmethod
+    def install(cls, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+        """Check a connection that the calling thread has just opened from now on."""
+        is_other = running_job() or not _thread.serves_requests
+        if is_other and not (is_slot() or isinstance(wrapper.close_if_health_check_failed, cls)):
+            wrapper.close_if_health_check_failed = check = cls(wrapper, is_slot)
+            wrapper.execute_wrappers.insert(0, check.execute)
+        if isinstance(check := wrapper.close_if_health_check_failed, cls):
+            check.reset()
+
+    @classmethod
+    def note_job(cls) -> None:
+        """Make every connection due for a check."""
+        cls._jobs_started += 1
+
+    def reset(self) -> None:
+        """Note that the connection has a new session."""
+        self._session, self._checked_after = self._wrapper.connection, self._jobs_started
+        self._has_state = self._was_refused = False
+
+    def __call__(self) -> None:
+        """Close the connection if it is dead. Django then opens a new one."""
+        if self._checked_after != self._jobs_started and self._may_replace():
+            self._checked_after, wrapper = self._jobs_started, self._wrapper
+            if self._is_dead():
+                # First, or a connection pool would pass the session on.
+                with suppress(wrapper.Database.Error):
+                    wrapper.connection.close()
+                self._session = None
+                wrapper.close()
+        self._check_as_django()
+
+    def execute(self, execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
+        """Execute a query, and note what it reveals about the session."""
+        self._has_state = self._has_state or (isinstance(sql, str) and leaves_state(sql))
+        try:
+            return execute(sql, *args)
+        except Error as error:
+            if is_unavailable(error):
+                self._was_refused, self._checked_after = True, self._jobs_started
+            raise
+
+    def _may_replace(self) -> bool:
+        wrapper = self._wrapper
+        if wrapper.connection is None or wrapper.connection is not self._session:
+            return False
+        is_in_use = wrapper.in_atomic_block or wrapper.allow_thread_sharing
+        return wrapper.autocommit and not (is_in_use or self._is_slot())
+
+    def _is_dead(self) -> bool:
+        wrapper = self._wrapper
+        # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
+        info = getattr(wrapper.connection, "info", None)
+        if self._has_state or getattr(info, "transaction_status", 0):
+            # Code that relies on a lock or a parameter has to see an error first.
+            return self._was_refused or bool(getattr(wrapper.connection, "closed", False))
+        return self._was_refused or not wrapper.is_usable()
