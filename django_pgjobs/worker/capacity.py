@@ -23,6 +23,9 @@ _NEWEST: Final = 0.05
 #: Prefetching never raises the number of jobs in flight above this.
 MAX_IN_FLIGHT: Final = 2_000
 
+#: The bytes of arguments that a pool prefetches, if the next jobs are like the last ones.
+_PREFETCH_BYTES: Final = 16 * 2**20
+
 #: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
 #: than the interval at which a waiting claimer asks for its turn.
 TURN_TIMEOUT: Final = 0.75
@@ -63,7 +66,8 @@ class Load:
     """The load of one pool with ``size`` slots.
 
     ``in_flight`` counts its jobs whose outcome is not recorded yet. ``moved_at`` is when a job
-    last started without waiting, or finished.
+    last started without waiting, or finished. ``payload_bytes`` is the expected size of the
+    arguments of one handler call.
     """
 
     size: int
@@ -71,6 +75,11 @@ class Load:
     in_flight: int = 0
     moved_at: float = 0.0
     prefetches: bool = True
+    payload_bytes: int = 1
+
+    def note_payloads(self, average: int) -> None:
+        """Note the payload size of a claim. One claim of small jobs doesn't undo a large one."""
+        self.payload_bytes = max(1, average, self.payload_bytes * 3 // 4)
 
     def add(self, jobs: int) -> None:
         """Count newly claimed jobs."""
@@ -100,6 +109,7 @@ class Load:
         if self.in_flight >= self.size and monotonic() - self.moved_at > PREFETCH_SECONDS:
             return 0
         wanted = prefetch_target(self.size, self.run_time.seconds)
+        wanted = min(wanted, self.size + _PREFETCH_BYTES // self.payload_bytes)
         refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))
         return wanted - self.in_flight if self.in_flight < refill_below else 0
 

@@ -138,7 +138,14 @@ class Worker:
             random=self._random,
             on_stuck=lambda: self._stops.put(StopReason.STUCK),
             on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
+            may_start=self._may_start,
         )
+
+    def _may_start(self, timeout: float) -> bool:
+        for feed in self._feeds:
+            if not feed.finisher.reports.wait_for_room(timeout):
+                return self._stopping.is_set()
+        return True
 
     @property
     def has_unfinished_handlers(self) -> bool:
@@ -324,6 +331,10 @@ class Worker:
 
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()
+        for pool in {attempt.pool for attempt in attempts}:
+            calls = [attempt.together for attempt in attempts if attempt.pool == pool]
+            size = sum(len(one.job.payload) for call in calls for one in call)
+            self._capacity.loads[pool].note_payloads(size // len(calls))
         self._pools.submit(attempts)
 
     def _interrupt(self, attempt: Attempt) -> None:
@@ -336,7 +347,8 @@ class Worker:
             # Keep the claimer from prefetching as many again.
             self._capacity.loads[pool].run_time.note_at_least(MAX_PREFETCH_WAIT)
         if attempts:
-            logger.info("requeuing prefetched jobs stuck behind slow ones: jobs=%s", len(attempts))
+            message = "requeuing prefetched jobs stuck behind slow ones: jobs=%s"
+            log_aside(logging.INFO, message, len(attempts))
         # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
         end(attempts, lambda one: released(one, delay=one.is_suspect * _SUSPECT_DELAY))

@@ -39,14 +39,14 @@ from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
-from ..run.connection_cleanup import close_connections
 from ..run.endings import released
-from ..run.reporting import ReportThread, is_expected, report, was_interrupted
+from ..run.reporting import is_expected
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
 from .output import OutputWriter
+from .reports import ReportThread
 from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -79,6 +79,7 @@ class Finisher(ServiceThread):
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
         output: Takes the text of handlers, which this thread stores before their outcomes.
+        reports: Reports the recorded outcomes, and knows whether the pools should pause.
     """
 
     def __init__(
@@ -107,7 +108,7 @@ class Finisher(ServiceThread):
         self._tally = tally
         self._measurements = measurements
         self._unblocker = unblocker
-        self._reports = ReportThread(close_connections)
+        self.reports = ReportThread()
         # None marks the end: see stop(). An empty tuple only wakes the thread.
         self._submitted: SimpleQueue[Ended | tuple[()] | None] = SimpleQueue()
         self.output = OutputWriter(session, worker_id, wake=partial(self._submitted.put, ()))
@@ -120,11 +121,12 @@ class Finisher(ServiceThread):
 
     def start(self) -> None:
         """Start the threads."""
-        self._reports.start()
+        self.reports.start()
         super().start()
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Queue an outcome to be recorded."""
+        self.reports.expect(attempt, outcome)
         self._submitted.put((attempt, outcome))
         if isinstance(outcome, Ending) and outcome.exhausted_gate:
             # The slot takes its next prefetched job before the outcome is written.
@@ -139,7 +141,7 @@ class Finisher(ServiceThread):
         self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
-        self._reports.stop(timeout=timeout)
+        self.reports.stop(timeout=timeout)
 
     def _run(self) -> None:
         try:
@@ -237,6 +239,7 @@ class Finisher(ServiceThread):
         aside = [item for item in batch if item[0].job.id in locked]
         if aside:
             self._in_flight.set_aside([attempt for attempt, _ in aside])
+            self.reports.release(attempt for attempt, _ in aside)
             self._locked += aside
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))
@@ -274,23 +277,12 @@ class Finisher(ServiceThread):
                 # The metric of dead jobs has an alert.
                 status = JobStatus.FAILED if ending and is_expected(ending) else job.status
                 noted.append((attempt, how, status))
-                if ending or attempt.report:
-                    self._report(attempt, job)
+                self.deaths += status == JobStatus.DEAD
                 if job.batch_id is not None:
                     attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
-            # Its exception refers to the attempt, and would wait for the garbage collector.
-            attempt.report = None
+            self.reports.submit(attempt, job)
         self._tally.note(recorded)
         self._measurements.note_endings(noted)
-
-    def _report(self, attempt: Attempt, job: EndedJob) -> None:
-        self.deaths += job.status == JobStatus.DEAD and not is_expected(attempt.outcome)
-        if attempt.report is not None:
-            self._note_progress()
-            self._reports.submit(partial(attempt.report, job))
-        elif was_interrupted(attempt, job):
-            # A pool that does its own reporting doesn't learn of this.
-            self._reports.submit(partial(report, attempt, None, job))
 
     def _complete(self, batch: Sequence[Ended]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
@@ -346,6 +338,7 @@ class Finisher(ServiceThread):
             requeue = released(attempt, delay=self._backoff_cap)
             attempt.outcome = replace(requeue, has_started=outcome.has_started)
             return [[(attempt, attempt.outcome)]]
+        self.reports.submit(attempt, None)
         self._in_flight.give_up(attempt)
         return []
 

@@ -33,6 +33,8 @@ class PoolDependencies:
         random: The source of jitter.
         on_stuck: Called when a pool is permanently stuck.
         on_exhaustion: Called when a handler in the worker's own process raises MemoryError.
+        may_start: Backpressure. Waits up to the given seconds, and returns whether another
+            handler may start. See finish/reports.py.
     """
 
     settings: PgJobsSettings
@@ -41,6 +43,7 @@ class PoolDependencies:
     random: Random
     on_stuck: Callable[[], None]
     on_exhaustion: Callable[[], None]
+    may_start: Callable[[float], bool]
 
 
 def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup:
@@ -97,7 +100,9 @@ def thread_pool(
     on_overdue: Callable[[Attempt], None],
 ) -> ThreadPool:
     """Create a thread pool."""
-    return ThreadPool(load.size, new_execution(load, needs, watch, on_overdue).run)
+    return ThreadPool(
+        load.size, new_execution(load, needs, watch, on_overdue).run, needs.may_start
+    )
 
 
 def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> ProcessPool:
@@ -114,6 +119,7 @@ def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> Pro
         run_time=load.run_time,
         watch=watch,
         random=needs.random,
+        may_start=needs.may_start,
     )
 
 
@@ -127,4 +133,5 @@ def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool
         longest_block=needs.settings.lease_duration,
         on_overdue=stuck.abandon,
         on_stuck=stuck.note_stuck_loop,
+        may_start=needs.may_start,
     )

@@ -30,6 +30,9 @@ _CLEANUP_SECONDS: Final = 2.0
 #: Seconds between watchdog checks, and so how long it takes to detect a blocked loop.
 _CHECK_EVERY: Final = 1.0
 
+#: Seconds between checks while no handler may start.
+_PAUSE: Final = 0.005
+
 Work = Callable[[Attempt], Coroutine[Any, Any, None]]
 
 
@@ -48,6 +51,7 @@ class LoopPool:
         on_stuck: Called once when the loop has been blocked for too long, with the attempt that
             blocks it, if known. Also called, with None, if the loop dies or too many
             ORM threads have been abandoned.
+        may_start: See ``PoolDependencies``.
     """
 
     def __init__(
@@ -60,8 +64,10 @@ class LoopPool:
         longest_block: timedelta,
         on_overdue: Callable[[Attempt], None],
         on_stuck: Callable[[Attempt | None], None],
+        may_start: Callable[[float], bool] = lambda timeout: True,
     ) -> None:
         self.size = size
+        self._may_start = may_start
         self._work = work
         self._on_stuck = on_stuck
         self._lanes = [Lane() for _ in range(threads)]
@@ -73,6 +79,7 @@ class LoopPool:
         self._running: dict[Attempt, tuple[asyncio.Task[None], Lane]] = {}
         self._interrupted: set[Attempt] = set()
         self._abandoned: set[Attempt] = set()
+        self._is_paused = False
         self._is_ending = False
         self._is_stuck = False
         self._loop: asyncio.AbstractEventLoop
@@ -253,12 +260,20 @@ class LoopPool:
             await lane.close()
 
     def _fill(self) -> None:
-        if self._turns is None:
+        if self._turns is None or self._is_paused:
+            return
+        if not self._may_start(0):
+            self._is_paused = True
+            self._loop.call_later(_PAUSE, self._resume)
             return
         with suppress(IndexError):  # nothing is waiting, or _take_waiting got there first
             while len(self._running) < self.size:
                 self._start(self._waiting.popleft(), next(self._turns))
                 self._last_activity = monotonic()
+
+    def _resume(self) -> None:
+        self._is_paused = False
+        self._fill()
 
     def _start(self, attempt: Attempt, lane: Lane) -> None:
         lane.replace_if_stuck(self._is_over)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from functools import partial
 from random import Random
@@ -23,7 +23,7 @@ from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import released
 from ..run.ends import end
 from ..run.snapshots import Snapshot
-from ..watchdog import VitalThread
+from ..watchdog import CHECK_EVERY, VitalThread
 from .process_runner import ProcessOptions, ProcessRunner
 
 #: Requeues a job for which no process could be started.
@@ -55,8 +55,10 @@ class ProcessPool:
         run_time: RunTime,
         watch: DeadlineWatch,
         random: Random,
+        may_start: Callable[[float], bool] = lambda timeout: True,
     ) -> None:
         self.size = size
+        self._may_start = may_start
         self._options = options
         self._registry = registry
         self._run_time = run_time
@@ -172,6 +174,8 @@ class ProcessPool:
     def _run(self, runner: ProcessRunner) -> None:
         failures = 0
         while not self._is_draining:
+            if not self._may_start(CHECK_EVERY):
+                continue
             is_ready = runner.prepare() is not None
             failures = 0 if is_ready else failures + 1
             if not is_ready:

@@ -17,7 +17,7 @@ from ..run.interrupts import Interrupt
 from ..run.slots import repair_slot, return_connections
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import cancel_noted_task, is_inside
-from ..watchdog import VitalThread, run_aside, stack_of_thread
+from ..watchdog import CHECK_EVERY, VitalThread, run_aside, stack_of_thread
 
 
 class ThreadPool:
@@ -31,10 +31,17 @@ class ThreadPool:
 
     Args:
         work: Called with each attempt, in one of the threads. Must not raise.
+        may_start: See ``PoolDependencies``.
     """
 
-    def __init__(self, size: int, work: Callable[[Attempt], None]) -> None:
+    def __init__(
+        self,
+        size: int,
+        work: Callable[[Attempt], None],
+        may_start: Callable[[float], bool] = lambda timeout: True,
+    ) -> None:
         self.size = size
+        self._may_start = may_start
         self._work = work
         self._waiting: SimpleQueue[Attempt | None] = SimpleQueue()
         self._running: dict[int, Attempt] = {}
@@ -150,6 +157,8 @@ class ThreadPool:
 
     def _take_attempts(self, ident: int) -> None:
         while True:
+            if not self._may_start(CHECK_EVERY):
+                continue
             attempt = self._waiting.get()
             if attempt is None:
                 return

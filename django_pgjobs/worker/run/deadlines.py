@@ -31,7 +31,7 @@ from ..process_changes import once, patch
 from ..watchdog import StallDetector, VitalThread, run_aside
 from .interrupts import Interrupt
 
-#: Rebuild the heap only when it has more stale entries than this. Each keeps its job in memory.
+#: Rebuild the heap only when it has more stale entries than this.
 _MIN_STALE_ENTRIES: Final = 100
 #: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
@@ -82,6 +82,9 @@ class Deadline:
             self._thread_id = None
         if self.has_passed:
             _interrupted.pop(threading.get_ident(), None)
+        else:
+            # These refer to the job, and the heap keeps a dropped deadline for a while.
+            self._is_wanted, self._around = lambda: False, nullcontext
         self._watch.drop(self)
 
     def expire(self) -> None:
@@ -158,9 +161,11 @@ class DeadlineWatch:
     def drop(self, deadline: Expirable) -> None:
         """Cancel a deadline that is no longer needed.
 
-        The heap is rebuilt once most of its entries are stale. Otherwise a job that takes a second
-        would stay in memory for the length of its timeout.
+        The heap is rebuilt once most of its entries are stale. Until then, an alarm must not keep
+        its job in memory.
         """
+        if isinstance(deadline, Alarm):
+            deadline.callback = lambda: None
         with self._changed:
             self._dropped.add(deadline)
             if len(self._dropped) > max(_MIN_STALE_ENTRIES, len(self._heap) // 2):

@@ -15,7 +15,6 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from contextvars import copy_context
-from queue import Queue
 from typing import Any, Final
 
 from django.dispatch import Signal
@@ -33,48 +32,12 @@ from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Ending
 from ...store.maintenance.upkeep import ReapedAttempt
 from ..attempts import Attempt
-from ..watchdog import VitalThread, run_aside
+from ..watchdog import run_aside
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: The finisher waits when this many reports do. Each may hold the variables of a traceback.
-_MAX_WAITING: Final = 10_000
-
 _NO_SCOPE: Final = nullcontext()
 _SENTRY_FAILED: Final = "Reporting to Sentry failed"
-
-
-class ReportThread(VitalThread):
-    """Makes the reports, so that a slow log handler, such as one that emails, delays no write."""
-
-    def __init__(self, clean_up: Callable[[], None]) -> None:
-        super().__init__(self._serve, name="pgjobs-reports")
-        self._clean_up = clean_up
-        self._made = 0
-        self._waiting = Queue[Callable[[], None] | None](_MAX_WAITING)
-
-    def submit(self, report: Callable[[], None]) -> None:
-        """Queue a report, or make it now if the thread isn't running."""
-        if self.is_alive():
-            self._waiting.put(report)
-        else:
-            report()
-
-    def stop(self, *, timeout: float) -> None:
-        """Make the remaining reports and stop. Give up if one takes ``timeout`` seconds."""
-        run_aside(self._waiting.put, None)
-        seen = None
-        while self.is_alive() and seen != self._made:
-            seen = self._made
-            self.join(timeout)
-
-    def _serve(self) -> None:
-        while (report := self._waiting.get()) is not None:
-            report()
-            del report
-            self._made += 1
-            if self._waiting.empty():
-                self._clean_up()
 
 
 def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContextManager[None]:
@@ -177,7 +140,7 @@ def _tell_sentry(
     if stored.status in FINAL and (reporter := find_reporter()):
         job, is_dead = attempt.job, stored.status == JobStatus.DEAD
         with errors_logged(_SENTRY_FAILED):
-            if is_dead and error is None:
+            if is_dead and error is None and not is_expected(attempt.outcome):
                 cause = "it was interrupted" if attempt.is_requeued else "its last attempt failed"
                 reporter.note_loss(job.id, job.job_name, job.queue_name, cause)
             reporter.note_end(attempt.context, error, is_dead=is_dead)

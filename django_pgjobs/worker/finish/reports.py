@@ -1,0 +1,184 @@
+"""Report thread: report recorded outcomes, with backpressure on the pools.
+
+Until its report is made, a finished attempt holds its arguments, its result and the variables of
+its traceback. So the pools start no handler while too many attempts wait for a write or a report.
+
+If none of them makes progress, a log handler is hung or a database is down. That must not stop
+all work, so the pools go on, and further reports are abridged: they hold none of the job's data.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+import threading
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+from functools import partial
+from queue import SimpleQueue
+from time import monotonic, thread_time
+from typing import Final
+
+from ...definitions.arguments.files import FILE_MARK
+from ...store.execute import WorkerId
+from ...store.finish import AttemptOutcome, EndedJob, Ending, Success
+from ..attempts import Attempt, context_of
+from ..run.connection_cleanup import close_connections
+from ..run.reporting import log, report, was_interrupted
+from ..watchdog import VitalThread
+
+#: The most bytes that a handler call counts for, and the guess for a traceback or a payload file.
+_LARGE: Final = 2**20
+
+#: The bytes that each report counts for. This also keeps the queue short enough for a shutdown.
+_SMALL: Final = 2**14
+
+#: The pools pause when the waiting attempts count for this many bytes.
+_MAX_BYTES: Final = 16 * _LARGE
+
+#: Seconds without progress after which the pools go on.
+_STALLED_AFTER: Final = 5.0
+
+#: Abridged reports are dropped while this many reports are queued.
+_MAX_QUEUED: Final = 10_000
+
+#: The largest share of the time that is spent on extra garbage collections.
+_COLLECTION_SHARE: Final = 0.1
+
+
+@dataclass(slots=True)
+class _Call:
+    """The waiting attempts of one handler call, and the bytes that they count for."""
+
+    attempts: set[Attempt] = field(default_factory=set)
+    size: int = 0
+
+
+class ReportThread(VitalThread):
+    """Makes the reports, so that a slow log handler, such as one that emails, delays no write."""
+
+    def __init__(self) -> None:
+        super().__init__(self._serve, name="pgjobs-reports")
+        # Each report, and the attempts to release after it. None marks the end.
+        self._queued = SimpleQueue[tuple[Callable[[], None], list[Attempt]] | None]()
+        self._changed = threading.Condition()
+        self._calls: dict[Attempt, _Call] = {}
+        self._size = self._made = self._dropped = self._garbage = 0
+        self._stalls_at = self._collect_at = 0.0
+
+    def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        """Count a finished attempt until it is reported or released."""
+        size = _size_of(attempt, outcome)
+        if (attempt.report is None and size < _SMALL) or not self.is_alive():
+            return
+        self._collect_garbage(size)
+        with self._changed:
+            if self._size < _MAX_BYTES:
+                self._stalls_at = monotonic() + _STALLED_AFTER
+            if monotonic() < self._stalls_at:
+                call = self._calls.setdefault(attempt.together[0], _Call())
+                added = min(size + _SMALL, _LARGE - call.size)
+                call.attempts.add(attempt)
+                call.size += added
+                self._size += added
+                return
+        if attempt.report is not None:
+            attempt.report = _abridged_report(attempt)
+
+    def release(self, attempts: Iterable[Attempt]) -> None:
+        """Stop counting these attempts."""
+        for attempt in filter(self._is_counted, attempts):
+            with self._changed:
+                call = self._calls[first := attempt.together[0]]
+                call.attempts.remove(attempt)
+                if not call.attempts:
+                    self._size -= self._calls.pop(first).size
+                    self._stalls_at = monotonic() + _STALLED_AFTER
+                    if self._size < _MAX_BYTES:
+                        self._changed.notify_all()
+
+    def wait_for_room(self, timeout: float) -> bool:
+        """Return whether another handler may start, after up to ``timeout`` seconds."""
+        if self._has_room():
+            return True
+        with self._changed:
+            return self._changed.wait_for(self._has_room, timeout)
+
+    def submit(self, attempt: Attempt, stored: EndedJob | None) -> None:
+        """Report what was recorded of an attempt, if anything, and release it. Never waits."""
+        # Its exception refers to the attempt, and would wait for the garbage collector.
+        make, attempt.report = attempt.report, None
+        if make is None and stored and was_interrupted(attempt, stored):
+            # A pool that does its own reporting doesn't learn of this.
+            make = _abridged_report(attempt)
+        if make is None or stored is None:
+            if self._calls:
+                self.release([attempt])
+        elif not self.is_alive():
+            make(stored)
+        elif self._is_counted(attempt):
+            self._queued.put((partial(make, stored), [attempt]))
+        elif self._queued.qsize() < _MAX_QUEUED:
+            self._queued.put((partial(make, stored), []))
+        else:
+            self._dropped += 1
+
+    def stop(self, *, timeout: float) -> None:
+        """Make the remaining reports and stop. Give up if one takes ``timeout`` seconds."""
+        self._queued.put(None)
+        seen = None
+        while self.is_alive() and seen != self._made:
+            seen = self._made
+            # Another shard may have used up the time.
+            self.join(max(timeout, 1.0))
+
+    def _has_room(self) -> bool:
+        return self._size < _MAX_BYTES or monotonic() >= self._stalls_at
+
+    def _is_counted(self, attempt: Attempt) -> bool:
+        call = self._calls.get(attempt.together[0])
+        return call is not None and attempt in call.attempts
+
+    def _collect_garbage(self, size: int) -> None:
+        """Free errors and chunks in reference cycles. Python counts objects, and not bytes."""
+        self._garbage += size
+        if self._garbage >= 2 * _MAX_BYTES and monotonic() >= self._collect_at and gc.isenabled():
+            self._garbage, began = 0, thread_time()
+            gc.collect()
+            self._collect_at = monotonic() + (thread_time() - began) / _COLLECTION_SHARE
+
+    def _serve(self) -> None:
+        announced = 0
+        while (item := self._queued.get()) is not None:
+            make, counted = item
+            make()
+            self.release(counted)
+            del item, make, counted
+            self._made += 1
+            if dropped := self._dropped - announced:
+                announced += dropped
+                message = "attempts were not logged because a log handler was blocked: count=%s"
+                log(logging.ERROR, message, dropped)
+            if self._queued.empty():
+                close_connections()
+
+
+def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
+    """Estimate the bytes that running an attempt has left in memory."""
+    if attempt.started_at is None:
+        return 0
+    if isinstance(outcome, Ending) or FILE_MARK in attempt.job.payload:
+        return _LARGE
+    result = outcome.result if isinstance(outcome, Success) else None
+    return len(attempt.job.payload) + len(result or "")
+
+
+def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
+    """Return what reports an attempt without its error, arguments and context variables."""
+    job, full = replace(attempt.job, payload=""), attempt.context
+    context = context_of(job, WorkerId(full.worker_id), threading.Event())
+    context.max_attempts = full.max_attempts
+    copy = Attempt(job, context, attempt.pool, seconds=attempt.seconds)
+    if isinstance(ending := attempt.outcome, Ending):
+        copy.outcome = replace(ending, error_message=None, traceback=None, log=None, payload=None)
+    return partial(report, copy, None)
