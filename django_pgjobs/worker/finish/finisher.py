@@ -39,7 +39,6 @@ from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
-from ..run.endings import released
 from ..run.reporting import is_expected
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
@@ -60,8 +59,9 @@ BATCH: Final = 500
 #: Seconds between retries for outcomes whose rows another session has locked.
 RETRY_LOCKED_EVERY: Final = 0.5
 
-#: Stored in place of a result that the database rejects.
+#: Stored in place of a result or an error that the database rejects.
 _REJECTED_RESULT: Final = encode_unkept("The database rejected the result. See the worker's log.")
+_REJECTED_ERROR: Final = "The database rejected the text of this error. See the worker's log."
 
 
 class Finisher(ServiceThread):
@@ -333,10 +333,10 @@ class Finisher(ServiceThread):
         if isinstance(outcome, Success) and outcome.result not in {None, _REJECTED_RESULT}:
             # The success can still be recorded without its result.
             return [[(attempt, Success(*attempt.key, _REJECTED_RESULT))]]
-        if isinstance(outcome, Ending) and outcome.error_message is not None:
-            # A failure without its error would explain nothing, so requeue with a long delay.
-            requeue = released(attempt, delay=self._backoff_cap)
-            attempt.outcome = replace(requeue, has_started=outcome.has_started)
+        if isinstance(outcome, Ending) and outcome.error_message not in {None, _REJECTED_ERROR}:
+            attempt.outcome = replace(
+                outcome, error_message=_REJECTED_ERROR, traceback=None, log=None
+            )
             return [[(attempt, attempt.outcome)]]
         self.reports.submit(attempt, None)
         self._in_flight.give_up(attempt)
