@@ -47,7 +47,7 @@ from result_jobs import *
 """
 
 WRITE = """
-call_command("migrate", verbosity=0)
+call_command("migrate", "django_pgjobs")
 for index, one in enumerate([make, make_atomically, make_in_child, make_async, make]):
     one.enqueue(index)
 call_command("pgjobs_worker", "--until-empty")
@@ -76,7 +76,7 @@ def test_the_previous_release_reads_what_it_always_did(
     (tmp_path / "result_jobs.py").write_text(JOBS)
     site.path.append(tmp_path)
     site.settings = "PGJOBS['JOB_MODULES'] = ['result_jobs']"
-    site.manage("migrate", code=old)
+    site.manage("migrate", "django_pgjobs", code=old)
 
     site.run(IMPORTS + WRITE)
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import Error
+from psycopg.errors import InsufficientPrivilege
 
 from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
@@ -19,6 +20,10 @@ from ..shard_command import PrintingCommand
 
 _IF_INTERRUPTED: Final = (
     "No jobs were lost, but the tenant may still be on hold. Run the same command again."
+)
+_IF_DENIED: Final = (
+    "No jobs were lost, but the tenant may still be on hold. Run the command as the owner of the "
+    "job tables on both shards, or with the role that pgjobs_roles --maintenance sets up."
 )
 
 
@@ -49,8 +54,10 @@ class Command(PrintingCommand):
         except OperationError as error:
             raise CommandError(str(error)) from None
         except Error as error:
+            is_denied = isinstance(error.__cause__, InsufficientPrivilege)
+            advice = _IF_DENIED if is_denied else _IF_INTERRUPTED
             raise CommandError(
-                f"The move was interrupted: {first_line(error)}. {_IF_INTERRUPTED}"
+                f"The move was interrupted: {first_line(error)}. {advice}"
             ) from None
 
     def _move(self, options: dict[str, Any]) -> None:

@@ -1,0 +1,34 @@
+"""Both stored forms of a result read the same. tests/releases has the older readers."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from django.core.management import call_command
+
+from django_pgjobs import job
+from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.models import CompletedJob
+from django_pgjobs.testing import run_jobs
+
+PAIR = {"$tuple": [1, 2]}
+
+
+@job
+def make_pair():
+    return 1, 2
+
+
+@pytest.mark.parametrize(("choice", "stored"), [(True, {"$unkept": PAIR}), (False, PAIR)])
+def test_the_setting_changes_only_the_stored_form(db, settings, capsys, choice, stored):
+    settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "LEGACY_RESULTS": choice}
+    enqueued = make_pair.enqueue()
+
+    run_jobs()
+
+    assert CompletedJob.objects.get().result == stored
+    assert unkept_reason(stored) is None
+    assert enqueued.result == (1, 2)
+    call_command("pgjobs_show", enqueued.id, "--json")
+    assert json.loads(capsys.readouterr().out)["result"] == PAIR
