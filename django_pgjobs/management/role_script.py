@@ -6,14 +6,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from importlib.resources import files
 from typing import Final
 
 from django.core.management.base import CommandError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
-from ..gate_names import DEBOUNCE, GROUP, KEY
+from ..administration.access.grants import ROW_RULES, read_grants
 from ..migrations._sql import callable_functions
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
 
@@ -28,27 +27,6 @@ ROLES: Final = {
 
 #: With row-level security, these roles see only the tenant that the transaction sets.
 _TENANT_ROLES: Final = ("producer", "reader")
-
-_TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
-
-#: The policy expression for those roles, by table.
-_RULES: Final = {
-    "admin_audit_log": f"tenants = ARRAY[{_TENANT}]",
-    "bulk_acts": f"tenants = ARRAY[{_TENANT}]",
-    "claim_floors": f"tenant_id = {_TENANT}",
-    "cron_schedules": f"tenant_id = {_TENANT}",
-    "enqueue_quotas": f"tenant_id IS NULL OR tenant_id = {_TENANT}",
-    "job_attempts": f"tenant_id = {_TENANT}",
-    "job_keys": f"tenant_id = {_TENANT}",
-    "job_places": f"gate ~ ('^({GROUP}|{KEY}|{DEBOUNCE})' || {_TENANT} || '/')",
-    "jobs_active": f"tenant_id = {_TENANT}",
-    "jobs_completed": f"tenant_id = {_TENANT}",
-    "pgjobs_messages": f"tenant_id = {_TENANT}",
-    "pgjobs_output": f"tenant_id = {_TENANT}",
-    "pgjobs_steps": f"tenant_id = {_TENANT}",
-    "tenant_config": f"tenant_id = {_TENANT}",
-    "tenant_holds": f"tenant_id = {_TENANT}",
-}
 
 _PROTECT_PARTITIONS: Final = """\
 -- A query that names a partition skips the parent's policies. Without any, it sees no rows.
@@ -118,12 +96,10 @@ def _check_names(names: Mapping[str, str], owner: SchemaOwner, *, has_row_securi
 
 
 def _grants(quoted: Mapping[str, str]) -> list[str]:
-    text = files(__package__).joinpath("grants.sql").read_text(encoding="utf-8")
     return [
         line.replace(f':"{role}"', name)
-        for line in text.splitlines()
         for role, name in quoted.items()
-        if line.endswith(f'TO :"{role}";')
+        for line in read_grants(role)
     ]
 
 
@@ -137,7 +113,7 @@ def _membership(owner: SchemaOwner, name: str) -> list[str]:
 def _policies(quoted: Mapping[str, str]) -> list[str]:
     """Return policies that show one tenant's rows to the tenant roles, and all rows to others."""
     lines = []
-    for table, of_tenant in _RULES.items():
+    for table, of_tenant in ROW_RULES.items():
         lines.append(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;")
         for role, name in quoted.items():
             if role == "maintenance":

@@ -26,6 +26,9 @@ FOLDER: Final = Path(__file__).parent / "sql"
 #: ``deadlock_timeout`` makes autovacuum give way.
 LOCK_TIMEOUTS: Final = (0.1, 0.1, 0.2, 0.2, 0.4, 0.4, 0.8, 0.8, *[1.5] * 18)
 
+#: Only migrate and maintenance call these.
+_OWNER_FUNCTIONS: Final = ("pgjobs_advance_sequence", "pgjobs_advance_sequences")
+
 
 def read_sql(name: str) -> str:
     """Return the text of ``sql/<name>.sql``."""
@@ -44,9 +47,9 @@ def created_names(*texts: str, kinds: Collection[str] = ("TABLE", "SEQUENCE", "T
 
 
 def callable_functions() -> list[str]:
-    """Return the names of the functions of this and earlier releases, except those of triggers."""
+    """Return the functions that roles need to call, including those of earlier releases."""
     triggers = re.findall(r"(\w+)\(\)\s+RETURNS trigger", "\n".join(read_migrations()))
-    return sorted(created_names(kinds=["FUNCTION"]).difference(triggers))
+    return sorted(created_names(kinds=["FUNCTION"]).difference(triggers, _OWNER_FUNCTIONS))
 
 
 def make_tables(connection: BaseDatabaseWrapper) -> None:
