@@ -9,12 +9,13 @@ import pytest
 from django.db import ProgrammingError, connection, transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.migrations._sql import read_sql, run_script
+from django_pgjobs.migrations._sql import FOLDER, read_sql, run_script
 from django_pgjobs.producer.privileges import has_insert_functions
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
+from tests.releases.catalog import CHECKSUMS
 from tests.security.test_roles import create_role
 from tools.plans import read_functions
 
@@ -85,6 +86,18 @@ def test_a_data_migration_can_enqueue_before_the_function_exists():
     run_script(connection, f"DROP FUNCTION {INSERT}")
 
     check_grouped_enqueue()
+
+
+def test_a_producer_can_enqueue_on_the_schema_of_the_last_release():
+    for path in sorted(FOLDER.glob("*.down.sql"), reverse=True):
+        if f"sql/{path.name}" not in CHECKSUMS:
+            run_script(connection, path.read_text())
+
+    noop.enqueue()
+    enqueue_many([noop.prepare()] * 2)
+    check_grouped_enqueue()
+
+    assert query("SELECT count(*) FROM jobs_active") == [(4,)]
 
 
 def test_a_projects_own_job_key_is_left_alone():
