@@ -23,9 +23,13 @@ from typing import Any, Final
 import griffe
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-PAGES: Final = [ROOT / "docs" / "reference" / f"{n}.md" for n in ("api", "settings", "signals")]
+PAGES: Final = [ROOT / f"docs/reference/{n}.md" for n in ("api", "schema", "settings", "signals")]
+SCHEMA: Final = ROOT / "django_pgjobs" / "schema"
 
 _PART: Final = re.compile(r"(<!-- generate (\w+):([^>]*)-->\n).*?(<!-- end -->)", re.DOTALL)
+
+#: A table's comment, and the start of its definition. Its indexes and triggers follow that.
+_TABLE: Final = re.compile(r"(?m)((?:^--.*\n)+)(?=CREATE (?:UNLOGGED )?TABLE (\w+) \()")
 
 #: Members that only the package or Django uses, although their names have no underscore.
 _HIDDEN: Final = re.compile(
@@ -49,7 +53,14 @@ def render(page: Path) -> str:
     """Return the text of a page with its generated parts up to date."""
 
     def fill(part: re.Match[str]) -> str:
-        write = {"api": _api, "settings": _settings, "signals": _signals}[part[2]]
+        write = {
+            "api": _api,
+            "settings": _settings,
+            "signals": _signals,
+            "tables": _tables,
+            "types": _types,
+            "functions": _functions,
+        }[part[2]]
         return "\n".join([part[1], "\n\n".join(write(part[3].split())), "", part[4]])
 
     # Ruff formats the signatures in the code blocks.
@@ -201,6 +212,47 @@ def _signals(_: list[str]) -> Iterator[str]:
         yield f"## `{name}`"
         yield f"```python\ndef receiver{arguments[:-1]}, **kwargs): ...\n```"
         yield _markdown(textwrap.dedent(text).strip())
+
+
+def _tables(first: list[str]) -> Iterator[str]:
+    """Write a section for each file of ``schema/tables/``, starting with the subjects given."""
+    subjects = sorted(path.stem for path in SCHEMA.glob("tables/*.sql"))
+    rows = ["| Table | Subject | Contents |", "|---|---|---|"]
+    sections = []
+    for subject in dict.fromkeys(first + subjects):
+        sections.append(f"## {subject.title()}")
+        _, *parts = _TABLE.split((SCHEMA / f"tables/{subject}.sql").read_text(encoding="utf-8"))
+        for comment, name, code in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+            rows.append(f"| `{name}` | [{subject.title()}](#{subject}) | {_summary(comment)} |")
+            sections += [f"### `{name}`", _sql_comment(comment), f"```sql\n{code.strip()}\n```"]
+    yield from ["## Tables", "\n".join(rows), *sections]
+
+
+def _types(_: list[str]) -> Iterator[str]:
+    yield f"```sql\n{(SCHEMA / 'types.sql').read_text(encoding='utf-8')}```"
+
+
+def _functions(_: list[str]) -> Iterator[str]:
+    rows = ["| Function | Purpose |", "|---|---|"]
+    for path in sorted(SCHEMA.glob("functions/*.sql")):
+        text = path.read_text(encoding="utf-8")
+        rows.append(f"| `{path.stem}{'_…' if '{hash}' in text else ''}` | {_summary(text)} |")
+    yield "\n".join(rows)
+
+
+def _sql_comment(text: str) -> str:
+    """Return the comment at the start of some SQL, with links for the paths of pages."""
+    lines = takewhile(lambda line: line.startswith("--"), text.splitlines())
+    return re.sub(r"docs/(\S+\.md)", _link, "\n".join(line[3:] for line in lines))
+
+
+def _link(path: re.Match[str]) -> str:
+    title = (ROOT / path[0]).read_text(encoding="utf-8").partition("\n")[0].removeprefix("# ")
+    return f"[{title}](../{path[1]})"
+
+
+def _summary(text: str) -> str:
+    return _sql_comment(text).partition("\n\n")[0].replace("\n", " ")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Models of a job's cursor, steps and messages. See migrations/sql/0010_steps.up.sql."""
+"""Models of a job's cursor, steps and messages. See schema/tables/steps.sql."""
 
 from __future__ import annotations
 

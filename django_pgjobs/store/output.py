@@ -16,7 +16,7 @@ _READERS: Final = 100
 
 @dataclass(repr=False)
 class NewPiece:
-    """A row to insert. See migrations/sql/0020_output.up.sql."""
+    """A row to insert. See schema/tables/steps.sql."""
 
     id: int
     fence_token: int

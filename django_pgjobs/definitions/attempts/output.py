@@ -15,7 +15,7 @@ FLUSH_WITHIN: Final = 2.0
 
 
 class Section(NamedTuple):
-    """Where in a workflow text was written. See migrations/sql/0020_output.up.sql."""
+    """Where in a workflow text was written. See schema/tables/steps.sql."""
 
     step: int = 0
     in_step: bool = False

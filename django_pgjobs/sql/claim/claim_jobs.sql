@@ -18,7 +18,7 @@
 -- lock each tenant's most urgent jobs, and mark those as running. The epoch is the first column of the
 -- claim index. It advances periodically so that claims skip dead entries, and usually only one is in use.
 -- The functions tenants_with_jobs (a loose index scan) and room_under_cap are in
--- migrations/sql/0001_initial.up.sql. See docs/internals/claiming.md.
+-- schema/functions/. See docs/internals/claiming.md.
 --
 -- Returns a row for each claimed job, unordered, plus one with a null id that summarizes the walk:
 -- `last_tenant` (the last that took part), `carry` (what it may still take), `reach` (the sum of the

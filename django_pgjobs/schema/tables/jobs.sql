@@ -1,0 +1,294 @@
+-- Unfinished jobs.
+--
+-- The package's statements use these keys of `meta`:
+--
+-- | Keys | Meaning |
+-- |---|---|
+-- | `data`, `language` | The project's metadata, and the language of the enqueue. |
+-- | `key_order` | The order of dict keys in `payload`. |
+-- | `shared_key`, `key_gate`, `former_gates` | A key that isn't in the unique index, its gate, and its gates under former job names. |
+-- | `former_key`, `expired_key` | The key that the job had until it was superseded, or until it expired. |
+-- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
+-- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
+-- | `outages` | Its counts of attempts that outages have excused. |
+-- | `prepaid` | It continues work that its rate limits have counted. |
+-- | `celery` | It is a Celery task with this id. |
+-- | `batch` | The batch that it joined after its enqueue. |
+CREATE TABLE jobs_active (
+    -- Stays the same when the job moves to the history and back.
+    id                 bigint      NOT NULL DEFAULT nextval('jobs_id'),
+    -- 0 for none.
+    tenant_id          bigint      NOT NULL DEFAULT 0,
+    -- Its epoch in the index of pending or of running jobs. Otherwise meaningless.
+    epoch              bigint      NOT NULL,
+    -- The running attempt's fencing token. locked_by, locked_at and lease_expires are its owner, start and lease.
+    fence_token        bigint,
+    created_at         timestamptz NOT NULL,
+    -- Its earliest start.
+    scheduled_at       timestamptz NOT NULL,
+    -- Its latest start.
+    expires_at         timestamptz,
+    -- The start of the first attempt since it was enqueued or redriven.
+    started_at         timestamptz,
+    locked_at          timestamptz,
+    lease_expires      timestamptz,
+    status             job_status  NOT NULL,
+    -- The number of attempts used.
+    attempt            integer     NOT NULL DEFAULT 0,
+    -- The number allowed.
+    -- Also: with 1, the attempt is counted when the handler starts instead of at the claim, and a Celery task is
+    -- acknowledged early.
+    max_attempts       integer     NOT NULL DEFAULT 3,
+    -- How often it was claimed. A claim that ends with the job being blocked is subtracted again.
+    claims             integer     NOT NULL DEFAULT 0,
+    -- How often it was redriven.
+    generation         integer     NOT NULL DEFAULT 0,
+    -- What a step of priority is worth, in milliseconds of waiting: 2^46, two thousand years,
+    -- for strict order, or the queue's priority_aging.
+    priority_worth     bigint      NOT NULL DEFAULT 70368744177664,
+    -- The order in which a tenant's jobs are claimed: a priority is so many milliseconds of
+    -- head start. Stored, so that jobs age without anything being written. Not by extract(), whose
+    -- numeric is slow to compute.
+    claim_order        bigint      NOT NULL GENERATED ALWAYS AS (
+        (date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint
+        - priority * priority_worth
+    ) STORED,
+    priority           smallint    NOT NULL DEFAULT 0,
+    payload_version    smallint    NOT NULL DEFAULT 1,
+    -- Processes that died with the job in flight, since an attempt last ended normally.
+    losses             smallint    NOT NULL DEFAULT 0,
+    -- The running attempt was asked to stop.
+    cancel_requested   boolean     NOT NULL DEFAULT false,
+    -- By whom and why.
+    cancel_reason      text,
+    -- A half-open circuit breaker let it through.
+    is_probe           boolean     NOT NULL DEFAULT false,
+    job_name           text        NOT NULL,
+    queue_name         text        NOT NULL DEFAULT 'default',
+    locked_by          text,
+    -- Unique per tenant and job name while the job is unfinished.
+    idempotency_key    text,
+    -- A tenant's jobs with the same key run one at a time, in the order of job_places.
+    group_key          text,
+    -- Its batch.
+    -- Also: its own id means that it is in no batch, but has dependents.
+    batch_id           bigint,
+    -- The gate that blocks it: 'limit NAME/KEY', 'group TENANT/KEY', 'job ID', 'batch ID', 'breaker NAME' or
+    -- 'job-pause NAME'.
+    -- Also: 'key superseded' never opens, and means that the job is about to be cancelled.
+    held_by            text        COLLATE "C",
+    -- How many permits it has waited for. Stays when it is unblocked.
+    held_cost          integer,
+    -- The encoded arguments, in the version payload_version.
+    payload            jsonb       NOT NULL DEFAULT '{}',
+    -- Tags, the project's metadata, and the keys above.
+    meta               jsonb,
+    -- The running attempt's latest progress report.
+    progress           jsonb,
+    -- Until then, the job's worker keeps `inspection` up to date.
+    inspect_until      timestamptz,
+    -- The stack and log of one attempt, with its fencing token and the time.
+    inspection         jsonb,
+    -- When `current` in `progress` last changed. Older releases would reject it as a key of `progress`.
+    advanced_at        timestamptz,
+    -- The end_reason and cause_id that this cancellation will store.
+    cancel_end_reason  text,
+    cancel_cause_id    bigint,
+
+    CONSTRAINT jobs_active_pkey PRIMARY KEY (id),
+    CONSTRAINT jobs_active_rules CHECK (
+        check_job(
+            status, num_nonnulls(fence_token, locked_by, locked_at, lease_expires),
+            attempt, max_attempts, claims, generation, priority_worth, cancel_requested, progress, held_by,
+            job_name, queue_name, idempotency_key, group_key
+        )
+    )
+) WITH (
+    -- Room on each page for the renewal of leases, which touches no indexed
+    -- column and so can stay on the page (a HOT update).
+    fillfactor = 70,
+    autovacuum_vacuum_scale_factor = 0.0,
+    autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_insert_scale_factor = 0.0,
+    autovacuum_vacuum_insert_threshold = 50000,
+    autovacuum_vacuum_cost_delay = 0,
+    autovacuum_analyze_scale_factor = 0.0,
+    autovacuum_analyze_threshold = 20000
+);
+
+-- The claim walks this index: one epoch, one queue, tenant by tenant.
+CREATE INDEX jobs_active_claim ON jobs_active
+    (epoch, queue_name, tenant_id, claim_order, id)
+    WHERE status = 'pending';
+
+-- Counts of what a tenant has running, and the reaper. lease_expires is left
+-- out on purpose: a renewal then updates no index.
+CREATE INDEX jobs_active_running ON jobs_active
+    (epoch, tenant_id, queue_name)
+    WHERE locked_at IS NOT NULL;
+
+-- The stager: which waiting job is due next.
+CREATE INDEX jobs_active_waiting ON jobs_active (scheduled_at)
+    WHERE status IN ('scheduled', 'failed', 'retryable');
+
+CREATE INDEX jobs_active_expiry ON jobs_active (expires_at)
+    WHERE expires_at IS NOT NULL;
+
+-- Unique while the job is unfinished.
+CREATE UNIQUE INDEX jobs_active_idempotency ON jobs_active
+    (tenant_id, job_name, idempotency_key)
+    WHERE idempotency_key IS NOT NULL;
+
+-- What each breaker holds, in the order in which it lets probes through.
+CREATE INDEX jobs_active_held_by ON jobs_active (held_by, (max_attempts = 1), claims, id)
+    WHERE held_by IS NOT NULL;
+
+-- The jobs that are blocked at each gate, by tenant.
+CREATE INDEX jobs_active_lines ON jobs_active (held_by, tenant_id, claim_order, id)
+    WHERE held_by IS NOT NULL;
+
+-- The unfinished members of a batch.
+CREATE INDEX jobs_active_batch ON jobs_active (batch_id, id) WHERE batch_id IS NOT NULL;
+
+-- Finds the job of a task id. Other jobs have no entry.
+CREATE INDEX jobs_active_celery_task ON jobs_active ((meta ->> 'celery'))
+WHERE meta ->> 'celery' IS NOT NULL;
+
+-- Finished jobs, including dead and cancelled ones.
+--
+-- Columns mean the same as in `jobs_active`. `locked_by`, `locked_at` and `fence_token` are those of the last attempt.
+-- There is a partition for each UTC day; see docs/internals/history.md.
+--
+-- Also: releases up to 0.6 write no `end_reason`, and keep these facts in `error_message`. Only
+-- `sql/fragments/legacy.sql` parses them.
+--
+-- | Text | Meaning |
+-- |---|---|
+-- | `Superseded by job 42.` | The successor |
+-- | `Not run, because job 7 …` | The parent |
+-- | `… It was held by GATE.` | The gate at which the job expired |
+-- | `… Data is erased.` | An erasure cancelled it |
+-- | `… Check that its app …` | Where the advice about an unknown job name starts |
+CREATE TABLE jobs_completed (
+    id               bigint      NOT NULL,
+    tenant_id        bigint      NOT NULL,
+    fence_token      bigint,
+    created_at       timestamptz NOT NULL,
+    scheduled_at     timestamptz NOT NULL,
+    expires_at       timestamptz,
+    started_at       timestamptz,
+    locked_at        timestamptz,
+    completed_at     timestamptz NOT NULL,
+    status           job_status  NOT NULL,
+    attempt          integer     NOT NULL,
+    max_attempts     integer     NOT NULL,
+    claims           integer     NOT NULL,
+    generation       integer     NOT NULL,
+    priority         smallint    NOT NULL,
+    payload_version  smallint    NOT NULL,
+    job_name         text        NOT NULL,
+    queue_name       text        NOT NULL,
+    locked_by        text,
+    idempotency_key  text,
+    group_key        text,
+    batch_id         bigint,
+    -- Also: a redrive of the parent revives a job with DependencyNotMet, and a job with PoisonPill is isolated
+    -- after its own redrive.
+    error_class      text,
+    error_message    text,
+    -- Groups similar errors.
+    -- Also: 'expired', 'unneeded' and 'expected' are outcomes instead of hashes.
+    fingerprint      text,
+    payload          jsonb       NOT NULL,
+    -- The handler's return value, or why it was not stored.
+    result           jsonb,
+    -- The log output of the successful attempt, if keep_logs keeps it.
+    log              text,
+    meta             jsonb,
+    -- Why it is dead or cancelled; see docs/reference/states.md.
+    end_reason       text,
+    -- The job or batch that caused that.
+    cause_id         bigint,
+    -- The gate that blocked it when it expired.
+    cause_gate       text,
+
+    CONSTRAINT jobs_completed_pkey PRIMARY KEY (id, completed_at),
+    CONSTRAINT jobs_completed_status CHECK (status >= 'completed')
+) PARTITION BY RANGE (completed_at);
+
+-- What people filter history by; each ends in id, the order of the lists.
+CREATE INDEX jobs_completed_job ON jobs_completed (job_name, id);
+
+CREATE INDEX jobs_completed_queue ON jobs_completed (queue_name, id);
+
+CREATE INDEX jobs_completed_tenant ON jobs_completed (tenant_id, id) WHERE tenant_id <> 0;
+
+CREATE INDEX jobs_completed_unsuccessful ON jobs_completed (status, id) WHERE status > 'completed';
+
+-- With status and time, so that a large batch is counted in the index alone.
+CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status, completed_at)
+    WHERE batch_id IS NOT NULL;
+
+-- The same for the jobs with one error.
+CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status, completed_at)
+    WHERE fingerprint IS NOT NULL;
+
+-- Keeps a missing partition from failing a completion. Normally empty: maintenance creates partitions early.
+CREATE TABLE jobs_completed_default PARTITION OF jobs_completed DEFAULT;
+
+-- Unsuccessful attempts.
+--
+-- The statement that ends the attempt writes its row. There is a partition for each UTC day.
+CREATE TABLE job_attempts (
+    job_id         bigint      NOT NULL,
+    tenant_id      bigint      NOT NULL,
+    fence_token    bigint      NOT NULL,
+    started_at     timestamptz NOT NULL,
+    finished_at    timestamptz NOT NULL,
+    -- The job's `claims` during this attempt.
+    claim          integer     NOT NULL,
+    generation     integer     NOT NULL,
+    attempt        integer     NOT NULL,
+    job_name       text        NOT NULL,
+    queue_name     text        NOT NULL,
+    worker_id      text        NOT NULL,
+    outcome        text        NOT NULL,
+    -- Also: LeaseLost marks an attempt that the reaper or a force stop ended.
+    error_class    text,
+    error_message  text,
+    traceback      text,
+    fingerprint    text,
+    -- Of the worker's code; empty where it was not known.
+    release        text        NOT NULL DEFAULT '',
+    log            text,
+
+    CONSTRAINT job_attempts_pkey PRIMARY KEY (job_id, claim, finished_at),
+    CONSTRAINT job_attempts_outcome CHECK (
+        outcome IN ('failed', 'timeout', 'lost', 'snoozed', 'released', 'cancelled')
+    )
+) PARTITION BY RANGE (finished_at);
+
+CREATE INDEX job_attempts_fingerprint ON job_attempts (fingerprint, finished_at) INCLUDE (tenant_id)
+    WHERE fingerprint IS NOT NULL;
+
+-- The reaper: which other jobs were in flight in a lost process.
+CREATE INDEX job_attempts_lost ON job_attempts (worker_id) WHERE outcome = 'lost';
+
+CREATE TABLE job_attempts_default PARTITION OF job_attempts DEFAULT;
+
+-- Which job runs when another has failed permanently.
+--
+-- Workers and `migrate` write what the code declares, because jobs also end in processes that don't have the code.
+CREATE TABLE job_hooks (
+    job_name      text     NOT NULL,
+    hook_name     text     NOT NULL,
+    -- The names of the arguments that the hook takes; null for all.
+    arguments     text[],
+    queue_name    text     NOT NULL,
+    priority      smallint NOT NULL,
+    max_attempts  integer  NOT NULL,
+    -- The newest version of the job's arguments that the hook knows.
+    version       smallint NOT NULL DEFAULT 1,
+
+    CONSTRAINT job_hooks_pkey PRIMARY KEY (job_name)
+);

@@ -1,0 +1,132 @@
+-- Concurrency limits and rate limits.
+--
+-- Workers write the declared values, and operators the overrides. 0 closes a limit.
+CREATE TABLE limits (
+    name                 text     NOT NULL,
+    -- The concurrency.
+    at_a_time            integer,
+    per_period           integer,
+    period               interval NOT NULL DEFAULT '1 minute',
+    at_a_time_override   integer,
+    per_period_override  integer,
+
+    CONSTRAINT limits_pkey PRIMARY KEY (name),
+    CONSTRAINT limits_numbers CHECK (
+        least(at_a_time, per_period, at_a_time_override, per_period_override) >= 0
+        AND period BETWEEN interval '1 millisecond' AND interval '1000 days'
+    )
+);
+
+-- The permits that jobs hold.
+--
+-- Written by workers. A permit counts only while the attempt that took it runs, so it needs no release and can't be
+-- released twice. Maintenance and workers delete the stale rows.
+CREATE TABLE job_seats (
+    gate         text    COLLATE "C" NOT NULL,
+    fence_token  bigint  NOT NULL,
+    job_id       bigint  NOT NULL,
+    cost         integer NOT NULL,
+
+    CONSTRAINT job_seats_pkey PRIMARY KEY (gate, fence_token)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0.0,
+    autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_cost_delay = 0
+);
+
+-- Recent use of rate limits.
+--
+-- Written by workers. `total` is a running sum of `cost`, so the use in a period is the difference of two rows.
+--
+-- Also: a gate that starts with `exhausted` instead of `limit` is a handler's report that the limit is exhausted. Then
+-- `used_at` is when it opens again, `total` is the attempt's fencing token, and `cost` is the length of the streak of
+-- reports in milliseconds.
+CREATE TABLE limit_uses (
+    gate        text        COLLATE "C" NOT NULL,
+    used_at     timestamptz NOT NULL,
+    total       bigint      NOT NULL,
+    cost        bigint      NOT NULL,
+    -- When the row can be deleted.
+    expires_at  timestamptz NOT NULL,
+
+    CONSTRAINT limit_uses_pkey PRIMARY KEY (gate, used_at, total)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0.0,
+    autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_cost_delay = 0
+);
+
+CREATE INDEX limit_uses_expiry ON limit_uses (expires_at);
+
+-- Permits reserved by jobs with several limits that were unblocked and then refused again.
+--
+-- Written by workers; see `sql/gates/reserve_limits.sql`.
+CREATE UNLOGGED TABLE pgjobs_reservations (
+    job_id       bigint      NOT NULL,
+    -- The limit that refused it last.
+    waits_for    text        NOT NULL,
+    since        timestamptz NOT NULL,
+    -- It was sent from one limit to another at least twice.
+    is_starving  boolean     NOT NULL,
+    -- How much of its other limits is reserved, by gate, and until when; null for nothing.
+    costs        jsonb,
+    expires_at   timestamptz,
+
+    CONSTRAINT pgjobs_reservations_pkey PRIMARY KEY (job_id)
+) WITH (
+    autovacuum_vacuum_scale_factor = 0.0,
+    autovacuum_vacuum_threshold = 5000,
+    autovacuum_vacuum_cost_delay = 0
+);
+
+CREATE INDEX pgjobs_reservations_expiry ON pgjobs_reservations (expires_at) WHERE expires_at IS NOT NULL;
+
+-- Circuit breakers: declared values and state.
+--
+-- Workers write the declared values. Maintenance and operators change the state.
+CREATE TABLE breakers (
+    name           text        NOT NULL,
+    -- For a key, such as 'webhooks/"example.com"', the declared breaker; otherwise null. A key has a row while it
+    -- fails, and no job_names, because only the worker knows a job's key.
+    keyed_by       text,
+    job_names      text[]      NOT NULL,
+    state          text        NOT NULL DEFAULT 'closed',
+    reason         text        NOT NULL DEFAULT '',
+    changed_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
+    changed_by     text        NOT NULL DEFAULT '',
+    -- Since when it has not been closed, however many probes have failed.
+    opened_at      timestamptz,
+    -- When the next probes are let through; null if an operator must close it.
+    retry_at       timestamptz,
+    failure_ratio  float8      NOT NULL,
+    minimum        integer     NOT NULL,
+    period         interval    NOT NULL,
+    cooldown       interval    NOT NULL,
+    probes         integer     NOT NULL,
+
+    CONSTRAINT breakers_pkey PRIMARY KEY (name),
+    CONSTRAINT breakers_state CHECK (state IN ('closed', 'open', 'half_open')),
+    CONSTRAINT breakers_retry_at CHECK (retry_at IS NULL OR state <> 'closed')
+);
+
+-- Claims read it. Normally empty.
+CREATE INDEX breakers_open ON breakers (name) WHERE state <> 'closed' AND keyed_by IS NULL;
+
+-- How many keys a breaker has.
+CREATE INDEX breakers_keys ON breakers (keyed_by) WHERE keyed_by IS NOT NULL;
+
+-- Recent outcomes of jobs with a circuit breaker or a retry budget.
+--
+-- Written by workers.
+CREATE UNLOGGED TABLE outcome_counts (
+    subject     text        NOT NULL,
+    counted_at  timestamptz NOT NULL,
+    worker_id   text        NOT NULL,
+    successes   integer     NOT NULL,
+    failures    integer     NOT NULL,
+
+    CONSTRAINT outcome_counts_pkey PRIMARY KEY (subject, counted_at, worker_id)
+);
+
+-- Maintenance drops the oldest.
+CREATE INDEX outcome_counts_age ON outcome_counts (counted_at);

@@ -1,0 +1,77 @@
+-- Workers and their heartbeats.
+CREATE UNLOGGED TABLE job_workers (
+    worker_id           text        NOT NULL,
+    hostname            text        NOT NULL,
+    pid                 integer     NOT NULL,
+    queues              text[]      NOT NULL,
+    concurrency         integer     NOT NULL,
+    running             integer     NOT NULL DEFAULT 0,
+    -- {"email": {"all": 10, "free": 3}}: jobs of a queue cannot use the pools that run none of them.
+    slots               jsonb       NOT NULL DEFAULT '{}',
+    started_at          timestamptz NOT NULL,
+    heartbeat_at        timestamptz NOT NULL,
+    -- The worker listens on this channel; null when it only polls.
+    channel             text,
+    -- The queues for which it has free slots and found no job. A producer wakes it through its channel.
+    idle_queues         text[]      NOT NULL DEFAULT '{}',
+    -- Since when it has been idle for these; null while there are none.
+    idle_since          timestamptz,
+    -- Of its code: PGJOBS["RELEASE"] or the environment's.
+    release             text        NOT NULL DEFAULT '',
+    -- The resident memory of its main process.
+    memory_bytes        bigint      NOT NULL DEFAULT 0,
+    -- An operator wants it to claim nothing more. Each heartbeat reads it.
+    is_draining         boolean     NOT NULL DEFAULT false,
+    -- The worker's codebase; null until it has compared the schedules.
+    schedule_owner      text,
+    unsynced_schedules  text[],
+    -- Null while none differs.
+    unsynced_since      timestamptz,
+
+    CONSTRAINT job_workers_pkey PRIMARY KEY (worker_id),
+    -- What NOTIFY accepts: with any other channel, each enqueue would fail.
+    CONSTRAINT job_workers_channel CHECK (octet_length(channel) BETWEEN 1 AND 63),
+    CONSTRAINT job_workers_idle CHECK ((idle_since IS NULL) = (idle_queues = '{}'))
+) WITH (fillfactor = 50);
+
+-- Which maintenance process is the leader.
+--
+-- A row works behind a pooler in transaction mode, where a session lock would not.
+CREATE UNLOGGED TABLE maintenance_leader (
+    name        text        NOT NULL,
+    leader_id   text        NOT NULL,
+    expires_at  timestamptz NOT NULL,
+
+    CONSTRAINT maintenance_leader_pkey PRIMARY KEY (name)
+);
+
+-- The latest database health check.
+--
+-- Written by maintenance.
+CREATE UNLOGGED TABLE database_state (
+    id       smallint    NOT NULL DEFAULT 1,
+    read_at  timestamptz NOT NULL,
+    -- Also: the key `reaped_at` is the reaper's last run, which doesn't change read_at.
+    facts    jsonb       NOT NULL,
+
+    CONSTRAINT database_state_pkey PRIMARY KEY (id),
+    CONSTRAINT database_state_id CHECK (id = 1)
+);
+
+-- The ids in each past partition of `jobs_completed`, as hints for lookups.
+--
+-- Written by maintenance. See docs/internals/history.md.
+CREATE TABLE pgjobs_id_ranges (
+    part         integer     NOT NULL,
+    starts_at    timestamptz NOT NULL,
+    ends_at      timestamptz NOT NULL,
+    measured_at  timestamptz NOT NULL,
+    -- Null if this part of the partition has no jobs.
+    first_id     bigint,
+    last_id      bigint,
+
+    CONSTRAINT pgjobs_id_ranges_pkey PRIMARY KEY (part, starts_at)
+);
+
+CREATE INDEX pgjobs_id_ranges_ids ON pgjobs_id_ranges USING gist (numrange(first_id, last_id, '[]'))
+    WHERE first_id IS NOT NULL;

@@ -1,0 +1,105 @@
+-- Checkpoints.
+--
+-- Written by handlers in their own transactions, which must not lock the job's row, or its lease couldn't be renewed.
+-- Those of dead and cancelled jobs stay as long as the job is in the history. See docs/guide/chunks-and-checkpoints.md.
+--
+-- Also: any row means that the job has progress, a checkpoint or steps, so an enqueue doesn't replace its arguments.
+CREATE TABLE job_cursors (
+    job_id       bigint      NOT NULL,
+    -- Of the attempt that may save checkpoints and steps.
+    fence_token  bigint      NOT NULL,
+    -- Null before the first save.
+    -- Also: {"$receipt": [result, log]} records that an atomic job has committed.
+    cursor       jsonb,
+    -- The position of the job's last step when the checkpoint was first saved.
+    after_step   integer,
+    saved_at     timestamptz,
+
+    CONSTRAINT job_cursors_pkey PRIMARY KEY (job_id)
+) WITH (fillfactor = 50);
+
+-- The results of steps, and the waits of jobs.
+--
+-- Written by handlers, and kept as long as the job is unfinished or in the history. Values are text, because jsonb
+-- would reorder the keys of a dict. See docs/guide/durable-steps.md.
+CREATE TABLE pgjobs_steps (
+    job_id       bigint      NOT NULL,
+    tenant_id    bigint      NOT NULL,
+    started_at   timestamptz NOT NULL,
+    -- Null while the job waits.
+    finished_at  timestamptz,
+    -- The end of a sleep, or the timeout of another wait.
+    deadline     timestamptz,
+    -- The job or batch that it waits for.
+    awaited_id   bigint,
+    -- The order in which the job reached its steps, from 1.
+    position     integer     NOT NULL,
+    -- Of the attempt that wrote the row last. A wait is current only if this is the job's latest claim.
+    claim        integer     NOT NULL,
+    timed_out    boolean     NOT NULL DEFAULT false,
+    -- The maintenance process checks whether `awaited_id` has finished.
+    is_watched   boolean     NOT NULL DEFAULT false,
+    name         text        NOT NULL,
+    kind         text        NOT NULL,
+    -- JSON, possibly encrypted. Null while the job waits, and after the awaited job was erased.
+    result       text,
+    -- JSON, possibly encrypted. Without a result, the step runs again, but not before its deadline.
+    error        text,
+    retries      integer,
+    -- The names of the messages that a wait accepts, unless that is its own name, and the one that it took.
+    topics       jsonb,
+    message      text,
+
+    CONSTRAINT pgjobs_steps_pkey PRIMARY KEY (job_id, name)
+);
+
+CREATE INDEX pgjobs_steps_watched ON pgjobs_steps (job_id) WHERE is_watched;
+
+CREATE INDEX pgjobs_steps_awaited ON pgjobs_steps (awaited_id) WHERE awaited_id IS NOT NULL;
+
+-- Messages to jobs.
+--
+-- Written by producers and handlers, and kept like steps.
+CREATE TABLE pgjobs_messages (
+    job_id     bigint      NOT NULL,
+    tenant_id  bigint      NOT NULL,
+    sent_at    timestamptz NOT NULL,
+    -- The maintenance process has yet to make sure that the job sees it.
+    is_new     boolean     NOT NULL,
+    name       text        NOT NULL,
+    -- JSON, possibly encrypted.
+    -- Also: null records that the wait timed out. Both insert a row, so the primary key decides between a message
+    -- and the timeout.
+    payload    text,
+    -- The name that it was sent with. After the topic's first message, `name` is "topic#key".
+    topic      text,
+    key        text,
+    position   integer,
+
+    CONSTRAINT pgjobs_messages_pkey PRIMARY KEY (job_id, name)
+);
+
+CREATE INDEX pgjobs_messages_new ON pgjobs_messages (job_id) WHERE is_new;
+
+-- The text that handlers write with `context.write()`.
+--
+-- Written by workers, and kept like steps. Rows are never updated, so the WAL grows in proportion to the text. See
+-- docs/internals/output.md.
+CREATE TABLE pgjobs_output (
+    job_id     bigint  NOT NULL,
+    tenant_id  bigint  NOT NULL,
+    -- Of the attempt that wrote the row.
+    claim      integer NOT NULL,
+    -- The order within that attempt, from 1.
+    number     integer NOT NULL,
+    -- These two are the section: in or after the step at this position. 0 is before all steps.
+    step       integer NOT NULL,
+    in_step    boolean NOT NULL,
+    -- The workflow has got past this section.
+    is_closed  boolean NOT NULL,
+    -- The size limit was exceeded here.
+    is_cut     boolean NOT NULL,
+    text       text    NOT NULL,
+
+    CONSTRAINT pgjobs_output_pkey PRIMARY KEY (job_id, claim, number)
+);
