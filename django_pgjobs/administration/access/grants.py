@@ -9,7 +9,7 @@ from typing import Final
 from django.utils.translation import gettext as _
 
 from ...gate_names import DEBOUNCE, GROUP, KEY
-from ...migrations._sql import created_names
+from ...migrations._sql import callable_functions
 from ...store.execute import Executor
 from ...store.grants import (
     Privilege,
@@ -39,9 +39,6 @@ ROW_RULES: Final = {
     "tenant_holds": f"tenant_id = {_TENANT}",
 }
 
-#: Only migrate and maintenance call these.
-_OWNER_FUNCTIONS: Final = {"pgjobs_advance_sequence", "pgjobs_advance_sequences"}
-
 
 def read_grants(process: str) -> list[str]:
     """Return the statements of ``grants.sql`` for the role of a process."""
@@ -53,7 +50,7 @@ def explain_stale_grants(
     connection: Executor, *, is_worker: bool = False
 ) -> list[tuple[str, str]]:
     """Return a problem and its remedy for each role that lacks privileges."""
-    functions = created_names(kinds=["FUNCTION"]) - _OWNER_FUNCTIONS
+    functions = callable_functions()
     problem = _("Role %(role)s (--%(process)s) lacks privileges on %(names)s.")
     remedy = _(
         'Features that use them fail with "permission denied". Run manage.py pgjobs_roles again '

@@ -4,7 +4,7 @@
 -- relations   text[]  the table or sequence of each privilege
 -- privileges  text[]  each privilege, such as SELECT
 -- columns     text[]  the column of each, or an empty string for the whole relation
--- functions   text[]  the functions that it must be able to call; those of triggers need no privilege
+-- functions   text[]  the functions that it must be able to call
 --
 -- Returns the `name` of each such object. Objects that don't exist are left out.
 -- Locks   nothing.
@@ -22,6 +22,5 @@ SELECT routine.proname || '()'
 FROM pg_proc AS routine
 JOIN pg_class AS jobs ON jobs.oid = to_regclass('jobs_active') AND jobs.relnamespace = routine.pronamespace
 WHERE routine.proname = ANY (%(functions)s::text[])
-    AND routine.prorettype <> 'trigger'::regtype
     AND NOT has_function_privilege(%(role)s::text, routine.oid, 'EXECUTE')
 ORDER BY name
