@@ -221,10 +221,6 @@ def test_a_job_runs_after_a_restore():
     job = jobs.notify.enqueue()
     manage("dbbackup")
     job.cancel()
-    # The step that docs/operate/databases.md asks for.
-    with connections["default"].cursor() as cursor:
-        for table in ("jobs_completed", "job_attempts"):
-            cursor.execute(f"ALTER TABLE {table} DROP CONSTRAINT {table}_pkey")
     connections.close_all()
 
     manage("dbrestore", "--noinput", "--database", "default")
