@@ -62,6 +62,14 @@ class Snooze(Exception):
         return type(self), (self.delay,)
 
 
+class Postponed(Snooze):
+    """A snooze that django-pgjobs raises because of ``error``. Its delay grows if it repeats."""
+
+    def __init__(self, delay: Duration, error: BaseException | None = None) -> None:
+        super().__init__(delay)
+        self.__cause__ = error
+
+
 class Cancel(Exception):
     """Cancel the job, with ``reason`` as the attempt's error message. It does not run again."""
 

@@ -21,7 +21,7 @@ from django.db import Error, connections
 from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.persistence import is_in_transaction, retry_write
-from ..outcomes import Cancel, Expired, Snooze
+from ..outcomes import Cancel, Expired, Postponed
 from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import MAX_ATTEMPTS, Outgoing
@@ -69,7 +69,7 @@ class TaskRun:
             state = retry_write(lambda: start(kept_connection(context.database), task), [0.0])
         except Error as error:
             logger.warning("A task could not start and is requeued: id=%s %s", context.id, error)
-            raise Snooze(_AFTER_OUTAGE) from None
+            raise Postponed(_AFTER_OUTAGE) from error
         if state is None or state.is_cancelled:
             # If the lease is lost, the database rejects this outcome.
             raise Cancel("The task was cancelled before it started.")
@@ -101,7 +101,7 @@ class TaskRun:
             # It goes elsewhere, or the task has gone on, as after retry(throw=False).
             outgoing.send()
         if self.is_requeued:
-            raise Snooze(timedelta(0))
+            raise Postponed(0) from error
         if self.strands_chord:
             error = IgnoredInChord("The chord's body can't run until this task returns a result.")
         if error is not None and not isinstance(error, Ignore | Retry):

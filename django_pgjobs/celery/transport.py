@@ -7,7 +7,6 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from datetime import timedelta
 from functools import partial
 from time import monotonic
 from typing import Any, TypeVar
@@ -22,7 +21,7 @@ from kombu.transport import virtual
 
 from ..definitions.definition import queue_problems
 from ..exceptions import EnqueueError
-from ..outcomes import Snooze
+from ..outcomes import Postponed
 from ..store.outages import is_unavailable
 from . import internals
 from .broker import control, revoking
@@ -150,7 +149,8 @@ class Channel(BusChannel):
 
     def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
         """Reject a message."""
-        outcome = Snooze(timedelta(0)) if requeue else Reject("The task's strategy rejected it.")
+        rejection = Reject("The task's strategy rejected it.")
+        outcome = Postponed(0, rejection) if requeue else rejection
         if not (self._worker and self._worker.pool.acknowledge(delivery_tag, outcome)):
             super().basic_reject(delivery_tag, requeue)
 

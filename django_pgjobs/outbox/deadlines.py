@@ -17,7 +17,7 @@ from time import monotonic
 from typing import Final
 
 from ..definitions.attempts.chunks import ChunkedJob
-from ..outcomes import Snooze
+from ..outcomes import Postponed, Snooze
 from ..parsing import Duration, parse_duration
 from .events import Event
 
@@ -59,7 +59,7 @@ def has_time_for(seconds: float) -> bool:
 
 def postponed() -> Snooze:
     """Return the outcome of an event that there was no time to send. Its attempt doesn't count."""
-    return Snooze(timedelta(0))
+    return Postponed(0, TimeoutError("The chunk had no time left to send this event."))
 
 
 def note_accepted(event: Event) -> None:

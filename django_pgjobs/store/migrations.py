@@ -7,6 +7,9 @@ from functools import cache, lru_cache
 from time import monotonic
 from typing import TYPE_CHECKING
 
+from django.apps import apps
+from django.db import DEFAULT_DB_ALIAS, router
+
 from .connections.sessions import SessionOptions, connect
 from .execute import Executor, run
 from .failures import MISSING_SCHEMA
@@ -36,14 +39,30 @@ def _find_unapplied(alias: str, _second: int) -> str | None:
         # The handler's own connection may be in a failed transaction, or in another thread.
         with connect(alias, "pgjobs inquiry", SessionOptions(keeps_state=False)) as connection:
             applied = list_applied_migrations(connection)
-        migrations = _load_migrations()
+        for key, migration in _load_migrations().items():
+            is_applied = key in applied or applied.issuperset(migration.replaces or [key])
+            if not is_applied and _belongs_in(alias, migration.app_label, applied):
+                return str(migration)
     except Exception:
-        # Django may not manage this database, and a migration's import can raise anything.
+        # Django may not manage this database, and a migration or a router can raise anything.
         return None
-    for key, migration in migrations.items():
-        if key not in applied and not applied.issuperset(migration.replaces or [key]):
-            return str(migration)
-    return None
+    # A replica gets its schema from elsewhere, and a new app has no record yet.
+    return None if alias == DEFAULT_DB_ALIAS else _find_unapplied(DEFAULT_DB_ALIAS, _second)
+
+
+def _belongs_in(alias: str, app: str, applied: set[tuple[str, str]]) -> bool:
+    """Return whether the project migrates an app in a database."""
+    if not _may_migrate(alias, app):
+        return False
+    # Without a router, every app is allowed everywhere, even in another project's database.
+    is_in_use = any(label in {app, "django_pgjobs"} for label, _ in applied)
+    return is_in_use or alias == DEFAULT_DB_ALIAS or not _may_migrate(DEFAULT_DB_ALIAS, app)
+
+
+def _may_migrate(alias: str, app: str) -> bool:
+    if models := list(apps.get_app_config(app).get_models()):
+        return any(router.allow_migrate_model(alias, model) for model in models)
+    return router.allow_migrate(alias, app)
 
 
 @cache

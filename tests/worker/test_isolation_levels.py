@@ -223,7 +223,8 @@ def test_a_cursor_is_never_taken_for_a_receipt(running, connection):
 @pytest.mark.parametrize("level", ["serializable"], indirect=True)
 @pytest.mark.parametrize(("kind", "outcome"), [("job", Snooze), ("step", Suspended)])
 def test_a_conflict_at_the_commit_is_retried_without_counting(running, kind, outcome):
-    with pytest.raises(outcome):
+    with pytest.raises(outcome) as raised:
         getattr(running, kind)("skew")
 
+    assert "serialize" in str(raised.value.__cause__)
     assert effects() == 0

@@ -132,6 +132,7 @@ def test_health_reports_the_wait_if_it_lasts(connection, migrate, declare):
     assert problem.text.startswith("2 ")
     assert len(problem.consequences) == 2
     assert "sessions.0001_initial" in problem.detail
+    assert "session_data" not in problem.detail
 
     migrate()
     run_repeatedly()

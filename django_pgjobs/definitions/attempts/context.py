@@ -89,6 +89,7 @@ class JobContext(BaseJobContext):
     _expires_at: float | None = field(default=None, repr=False)
     _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
+    _has_saved_cursor: bool = field(default=False, repr=False)
     _stop_reason: StopReason = StopReason.NONE
     # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
@@ -188,6 +189,7 @@ class JobContext(BaseJobContext):
         """
         with on_shard(self.database):
             outlast_outage(self, lambda: move_cursor(self.id, self._fence_token, value))
+        self._has_saved_cursor = True
 
     async def acursor(self) -> Any:
         """Async version of ``cursor``."""

@@ -59,6 +59,7 @@ class Lifecycle:
             is_suspension=is_pause and not journal.failed_steps,
             successful_calls=journal.finished_steps,
             retries_call=is_pause and journal.failed_steps > 0,
+            outages=journal.free_retries if is_pause else ending.outages,
         )
 
     def is_shielded(self, context: JobContext) -> bool:

@@ -21,6 +21,7 @@ from ...store.migrations import awaited_migration
 from ...store.outages import connection_of, is_unavailable
 from ...store.steps import Step
 from ..attempts.errors import chain_of, class_path
+from ..attempts.free_retries import count_retry, slowdown
 from ..attempts.timeouts import interruptible, uninterruptible
 from ..gates.exhaustion import exhaustion_in
 from ..registry import registry
@@ -123,12 +124,18 @@ class Call:
             raise error
         may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
         if may_repeat and awaited_migration(chain_of(error)):
-            # The worker requeues the job, and the step keeps its tries.
-            raise error
+            retry = count_retry(journal.context, "unmigrated")
+            if retry.is_allowed:
+                # The worker requeues the job, and the step keeps its tries.
+                raise error
+            journal.free_retries = retry.counts
         tries = step.retries + 1
         counted = step.retries if self._has_retries and journal.is_breaker_open() else tries
         if counted >= (self.max_attempts or 1) or (delay := self._delay(tries, error)) is None:
             journal.fail(step, error, is_final=self.max_attempts is not None)
+        if counted < tries:
+            retry = count_retry(journal.context, "breaker")
+            delay, journal.free_retries = max(delay, slowdown(retry.number)), retry.counts
         journal.save_failure(replace(step, retries=counted, time_left=delay), error)
         journal.failed_steps += 1
         message = "A step failed and will be retried: id=%s attempt=%s error=%s"

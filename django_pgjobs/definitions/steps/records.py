@@ -49,12 +49,14 @@ class Records:
     Attributes:
         finished_steps: How many functions have succeeded in this attempt.
         failed_steps: How many have failed, and are retried by their step.
+        free_retries: The counts to store with the snooze before such a retry.
     """
 
     def __init__(self, context: JobContext) -> None:
         self.job_id, self.fence_token = context.id, context._fence_token
         self.context = context
         self.finished_steps = self.failed_steps = 0
+        self.free_retries: str | None = None
         self._owner = Owner(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
         # A first claim has nothing to read.
@@ -112,7 +114,10 @@ class Records:
                 self._save(step, started)
         except Error as error:
             if own.may_repeat_after(error):
-                self.suspend(step.name, timedelta(0))
+                try:
+                    self.suspend(step.name, timedelta(0))
+                except Suspended as suspension:
+                    raise suspension from error
             # The handler can't go on without the state that it gave its session.
             had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
             if had_state or not (own.is_recording and is_unavailable(error)):

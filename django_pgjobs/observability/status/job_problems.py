@@ -266,7 +266,8 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
     )
     return describe(
         text % {"jobs": counted(total, has_more=waiting[0].has_more)},
-        waiting[0].reason,
+        # The handler's own error follows, which may quote the job's arguments.
+        waiting[0].reason.partition("\n")[0],
         _("Run manage.py migrate if you haven't yet. The jobs then continue within ten minutes."),
         kind=Kind.UNAPPLIED_MIGRATION,
         is_error=True,

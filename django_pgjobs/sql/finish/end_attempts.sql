@@ -15,7 +15,7 @@
 -- logs            text[]      the captured logs
 -- breakers        text[]      each job's circuit breaker, if that is a keyed one
 -- has_started     boolean[]   whether the handler was called; null to go by the record of its start
--- outages         text[]      the job's new counts of excused attempts, as JSON; null keeps them until a snooze
+-- outages         text[]      the job's new counts of free retries, as JSON; null keeps them until a snooze
 -- payloads        text[]      the new payload of a job that runs again; null keeps it
 -- max_attempts    integer[]   its new max_attempts; null keeps it
 -- suspended       bigint[]    the fencing tokens of the snoozed attempts that are suspensions: see is_prepaid
@@ -192,6 +192,8 @@ waiting AS (
         END,
         meta = CASE
             WHEN owned.fence_token = ANY (%(suspended)s::bigint[]) THEN coalesce(jobs_active.meta - 'outages', '{}') || '{"prepaid": true}'
+            WHEN owned.outages IS NOT NULL AND owned.outcome <> 'released'
+            THEN coalesce(jobs_active.meta - 'prepaid', '{}') || jsonb_build_object('outages', owned.outages::jsonb)
             WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages' - 'prepaid'
             WHEN owned.outages IS NULL AND owned.outcome = 'released' THEN jobs_active.meta
             WHEN owned.outages IS NULL THEN jobs_active.meta - 'prepaid'

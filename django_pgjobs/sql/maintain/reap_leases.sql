@@ -116,10 +116,11 @@ waiting AS (
         losses = jobs_active.losses + 1,
         is_probe = false,
         cancel_requested = false,
+        -- A job that is lost again and again before its only attempt starts backs off too.
         scheduled_at = expired.finished_at + random() * make_interval(
             secs => least(
                 extract(epoch FROM %(backoff_cap)s::interval),
-                extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(expired.attempt, 30) - 1) - 1)
+                extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(greatest(expired.attempt, jobs_active.losses - 2), 30) - 1) - 1)
             )
         ),
         @clear_lease()

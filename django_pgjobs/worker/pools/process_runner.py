@@ -313,7 +313,9 @@ class ProcessRunner:
     ) -> tuple[Ending, Exception]:
         """Return the ending and the error of an attempt whose process has ended."""
         if end.killed is Killed.STOPPED or not end.has_begun:
-            return replace(released(attempt), has_started=end.has_begun), JobInterrupted(str(end))
+            error = JobInterrupted(str(end))
+            ending = released(attempt, error=None if end.killed is Killed.STOPPED else error)
+            return replace(ending, has_started=end.has_begun), error
         if end.killed is Killed.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")
             return stopped_at(attempt, timeout, end.crash_stack), timeout

@@ -27,11 +27,18 @@ from ...definitions.attempts.errors import (
     storable,
     traceback_of,
 )
+from ...definitions.attempts.free_retries import count_retry, slowdown
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from ...definitions.pools import ASYNC
 from ...definitions.registry import registry
-from ...definitions.retries import Backoff, chosen_delay, may_succeed
+from ...definitions.retries import (
+    Backoff,
+    backoff_bounds,
+    chosen_delay,
+    longest_backoff,
+    may_succeed,
+)
 from ...exceptions import (
     EncryptionKeyMissing,
     JobTimeout,
@@ -42,7 +49,7 @@ from ...exceptions import (
     StorageUnavailable,
 )
 from ...gate_names import LIMIT
-from ...outcomes import Cancel, Expired, Retry, Snooze, Suspended, suspension_in
+from ...outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, suspension_in
 from ...states import EXPIRED, FAILURES, Outcome
 from ...store.finish import Ending
 from ...store.migrations import awaited_migration
@@ -54,6 +61,11 @@ from .reporting import log
 #: job's files, is requeued with a delay that grows by this much with each claim.
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
 _MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
+
+#: A job that finds its limit exhausted more often in a row may be the cause, as a prompt above
+#: a token limit is. It gets a delay of its own, because each start holds up all the other jobs.
+_USUAL_EXHAUSTIONS: Final = 3
+_MAX_EXHAUSTION_DELAY: Final = timedelta(hours=1)
 
 
 def classify(attempt: Attempt, error: BaseException) -> Ending:
@@ -80,12 +92,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
         case LimitExhausted():
             return _exhausted(attempt, error)
         case Snooze() | Suspended():
-            return Ending(
-                id=job_id,
-                fence_token=fence_token,
-                outcome=Outcome.SNOOZED,
-                delay=_checked(error.delay),
-            )
+            return _snoozed(attempt, error)
         case Cancel():
             return Ending(
                 id=job_id,
@@ -103,6 +110,27 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
     return _failed(attempt, error)
 
 
+def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:
+    (job_id, fence_token), delay = attempt.key, _checked(error.delay)
+    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay)
+    if isinstance(error, Postponed):
+        ending = _slowed(attempt, ending, "postponed")
+    return _with_error(ending, error.__cause__)
+
+
+def _with_error(ending: Ending, error: BaseException | None) -> Ending:
+    if error is None:
+        return ending
+    return replace(ending, error_class=class_path(error), error_message=message_of(error))
+
+
+def _slowed(attempt: Attempt, ending: Ending, cause: str) -> Ending:
+    """Count a free retry, and lengthen its delay if the job has had many."""
+    retry = count_retry(attempt.context, cause)
+    delay = max(ending.delay or timedelta(0), slowdown(retry.number))
+    return replace(ending, delay=delay, outages=retry.counts)
+
+
 def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
     """Return a snooze that also closes a limit."""
     job, name, duration = attempt.job, error.limit_name, _checked(error.delay)
@@ -110,13 +138,20 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
     if own is None:
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
         log(logging.WARNING, message, name, job.id, job.job_name)
+    retry = count_retry(attempt.context, "exhausted")
+    delay = slowdown(
+        retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
+    )
+    cause = "" if error.__cause__ is None else f" {message_of(error.__cause__)}"
     return Ending(
         id=job.id,
         fence_token=job.fence_token,
         outcome=Outcome.SNOOZED,
-        # Admission blocks the job with the others, so that they all resume together.
-        delay=timedelta(0) if own else duration,
-        error_message=message_of(error),
+        # Without a delay, admission blocks the job with the others, and they all resume together.
+        delay=delay if own else max(delay, duration),
+        error_message=storable(message_of(error) + cause, MAX_MESSAGE),
+        traceback=traceback_of(error) if delay else None,
+        outages=retry.counts,
         exhausted_gate=own or _unkeyed_gate(name),
         exhausted_for=duration,
     )
@@ -162,19 +197,35 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         traceback=traceback_of(error),
         fingerprint=fingerprint_of(error),
     )
+    if definition.breaker:
+        failure = _under_breaker(attempt, definition, failure)
     if isinstance(error, Retry):
         return failure
     if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
-        return replace(_until_migrated(attempt, migration), traceback=failure.traceback)
+        return _until_migrated(attempt, failure, migration)
     return excused(attempt, failure, error)
 
 
-def _until_migrated(attempt: Attempt, migration: str) -> Ending:
-    error = MigrationPending(
-        f"A table or column was missing while the migration {migration} was unapplied."
-    )
+def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending) -> Ending:
+    """Slow down a job that keeps failing as a probe: its backoff grows only with its attempts."""
+    retry, number = count_retry(attempt.context, "breaker"), attempt.context.attempt
+    # Only the database knows if this failure counts, so take them all, less the earlier attempts.
+    least, usual = slowdown(retry.number - (number - 1)), failure.delay
+    if usual is None:
+        usual = longest_backoff(*backoff_bounds(definition.backoff), number)
+    return replace(failure, delay=least if least > usual else failure.delay, outages=retry.counts)
+
+
+def _until_migrated(attempt: Attempt, failure: Ending, migration: str) -> Ending:
+    """Requeue a job a limited number of times: the migration may not be what it lacks."""
+    retry = count_retry(attempt.context, "unmigrated")
+    if not retry.is_allowed:
+        return failure
+    error = MigrationPending(f"A query failed while the migration {migration} was unapplied.")
     log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
-    return _postponed(attempt, class_path(error), str(error))
+    problem = f"{error}\n{failure.error_class}: {failure.error_message}"
+    ending = _postponed(attempt, class_path(error), problem)
+    return replace(ending, traceback=failure.traceback, outages=retry.counts)
 
 
 def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
@@ -205,10 +256,16 @@ def _uninspectable(attempt: Attempt, failure: BaseException) -> Ending:
     )
 
 
-def released(attempt: Attempt, *, delay: timedelta = timedelta(0)) -> Ending:
+def released(
+    attempt: Attempt, *, delay: timedelta = timedelta(0), error: Exception | None = None
+) -> Ending:
     """Return an ending that requeues the job without counting the attempt."""
     job_id, fence_token = attempt.key
-    return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
+    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
+    if error is None and not attempt.has_begun:
+        # It was only waiting for a slot.
+        return ending
+    return _slowed(attempt, _with_error(ending, error), "requeued")
 
 
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
@@ -224,7 +281,9 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
 def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
     delay = min(_REQUEUE_DELAY * attempt.job.claims, _MAX_REQUEUE_DELAY)
     return replace(
-        released(attempt, delay=delay),
+        released(attempt),
+        delay=delay,
+        outages=None,
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
         fingerprint=NEEDS_NEWER_CODE,
@@ -243,9 +302,7 @@ def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
     The attempt is not counted, because the job didn't crash the process. Whatever the ending, the
     database records a cancelled job as cancelled and rejects the outcome of a lost attempt.
     """
-    return replace(
-        released(attempt), error_class=class_path(error), error_message=message_of(error)
-    )
+    return released(attempt, error=error)
 
 
 def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: bool) -> Ending:

@@ -6,7 +6,6 @@ nothing tells that from an outage. So a job has a limited number of excuses, cou
 
 from __future__ import annotations
 
-import json
 import logging
 from dataclasses import replace
 from datetime import timedelta
@@ -14,18 +13,14 @@ from typing import Final
 
 from django.db import connections
 
-from ...definitions.attempts.context import claimed_meta
 from ...definitions.attempts.errors import chain_of
+from ...definitions.attempts.free_retries import count_retry
 from ...exceptions import JobInterrupted, JobTimeout
 from ...states import Outcome
 from ...store.finish import Ending
 from ...store.outages import connection_of, failed_to_connect, is_unavailable
 from ..attempts import Attempt
 from .reporting import log
-
-#: An outage interrupts a job once, because nothing is claimed until it is over. But while only new
-#: connections are refused, workers go on claiming.
-_LIMITS: Final = {"interrupted": 5, "refused": 100, "unstarted": float("inf")}
 
 #: The delay grows by a second with each excuse, up to this many.
 _LONGEST_DELAY: Final = 30
@@ -35,9 +30,8 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
     """Return the ending that requeues a failed attempt, or ``failure`` if that counts."""
     if (kind := _kind_of(attempt, failure, error)) is None:
         return failure
-    used = claimed_meta(attempt.context).get("outages", {})
-    used[kind] = used.get(kind, 0) + 1
-    if used[kind] > _LIMITS[kind]:
+    retry = count_retry(attempt.context, kind)
+    if not retry.is_allowed:
         return failure
     message = (
         "A database error interrupted a job, which is requeued unless cancelled: id=%s error=%s"
@@ -46,10 +40,10 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
     return replace(
         failure,
         outcome=Outcome.RELEASED,
-        delay=timedelta(seconds=min(used[kind], _LONGEST_DELAY)),
+        delay=timedelta(seconds=min(retry.number, _LONGEST_DELAY)),
         fingerprint=None,
         has_started=attempt.has_begun,
-        outages=json.dumps(used),
+        outages=retry.counts,
     )
 
 

@@ -1,0 +1,58 @@
+"""Free retries: count the retries that use no attempt, to limit them or to slow them down.
+
+The counts are in the job's meta, by cause. A handler's snooze, a wait or a redrive clears them.
+docs/guide/retries.md lists every such retry.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from .context import JobContext
+
+#: Beyond these, attempts count. An outage interrupts a job once, because nothing is claimed
+#: until it is over. But while only new connections are refused, workers go on claiming.
+_LIMITS: Final = {"interrupted": 5, "refused": 100, "unmigrated": 25}
+
+
+@dataclass(frozen=True, slots=True)
+class FreeRetry:
+    """A job's next free retry.
+
+    Attributes:
+        number: Its number among those with the same cause, starting at 1.
+        counts: The new value for ``Ending.outages``.
+        is_allowed: Whether it is within the limit for its cause.
+    """
+
+    number: int
+    counts: str
+    is_allowed: bool
+
+
+def count_retry(context: JobContext, cause: str) -> FreeRetry:
+    """Return the job's next free retry. Progress restarts the count of a cause without a limit."""
+    counts = json.loads(context._meta or "{}").get("outages", {})
+    journal = context._journal
+    has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
+    if has_advanced and cause not in _LIMITS:
+        counts = {}
+    number = counts[cause] = counts.get(cause, 0) + 1
+    return FreeRetry(number, json.dumps(counts), number <= _LIMITS.get(cause, number))
+
+
+def slowdown(
+    number: int,
+    *,
+    after: int = 10,
+    base: timedelta = timedelta(seconds=1),
+    cap: timedelta = timedelta(minutes=10),
+) -> timedelta:
+    """Return the minimum delay of a retry: none at first, then doubling from ``base``."""
+    if number <= after:
+        return timedelta(0)
+    return min(min(base, cap) * (1 << min(number - after, 20)), cap)
