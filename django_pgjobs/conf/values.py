@@ -69,6 +69,20 @@ class PgJobsSettings:
     #: Timeout for jobs that declare neither ``timeout`` nor ``progress_timeout``. None means no
     #: limit. A job opts out with ``timeout=False``.
     default_timeout: timedelta | None = None
+    #: Whether ``DEFAULT_TIMEOUT`` counts from a job's latest progress instead of from its start.
+    progress_extends_timeout: bool = False
+    #: Whether a job that has failed may be retried after its ``expires`` time.
+    retry_after_expiry: bool = True
+    #: Whether ``sys.exit(0)`` completes a job, as does a return without having seen a
+    #: cancellation, and whether reading a result that wasn't stored raises instead of giving None.
+    exact_outcomes: bool = False
+    #: Whether ``replace=True`` also cancels the old job's children, keeps its dependencies, and
+    #: applies an explicit ``at`` or ``delay``.
+    full_replace: bool = False
+    #: Whether a running unique job can enqueue its next run, with a delay or other arguments.
+    unique_next_run: bool = False
+    #: Whether ``pgjobs_enqueue()`` takes the options that a call omits from the job's declaration.
+    sql_declared_options: bool = False
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
     default_quota_weight: int = 10
     #: Maximum delay before the first retry. It doubles with each further failure.
@@ -170,6 +184,8 @@ class PgJobsSettings:
     celery_app: str | None = None
     #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()
+    #: Whether ``pgjobs_worker`` without ``--queues`` also serves the queues of Celery tasks.
+    serve_celery_queues: bool = True
     #: Names of limits that are slow on purpose. Jobs that wait for one of them longer than their
     #: queue's target are not reported as a problem, unless the limit is 0 or held by a hung job.
     slow_limits: tuple[str, ...] = ()
