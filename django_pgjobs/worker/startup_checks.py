@@ -29,6 +29,8 @@ from .checkups import Checkup
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed
 from .outages import describe
+from .role_checks import check_roles
+from .run.legacy_results import has_legacy_results
 from .run.pool_sizes import warn_of_small_pools
 from .watchdog import empty_context, run_aside
 
@@ -93,6 +95,9 @@ class StartupChecks:
         jobs = registry if self.celery_tasks is None else self.celery_tasks
         needed = connections_needed(self.options, jobs, maintains=self.maintains)
         check_connections(settings, needed + self.sends_alerts + self.celery_connections)
+        check_roles(settings, is_worker=True, maintains=self.maintains)
+        # The answer is cached, so that no job has to wait for it.
+        has_legacy_results(settings.database)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
 
 
