@@ -104,8 +104,8 @@ class ConnectionCheck:
     def _is_dead(self) -> bool:
         wrapper = self._wrapper
         # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
-        info = getattr(wrapper.connection, "info", None)
-        if self._has_state or getattr(info, "transaction_status", 0):
+        status = getattr(getattr(wrapper.connection, "info", None), "transaction_status", 0)
+        if self._has_state or status:
             # Code that relies on a lock or a parameter has to see an error first.
             return self._was_refused or bool(getattr(wrapper.connection, "closed", False))
         return self._was_refused or not wrapper.is_usable()
