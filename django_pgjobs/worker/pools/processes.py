@@ -16,6 +16,7 @@ from time import monotonic
 from typing import Final
 
 from ...definitions.registry import Registry
+from ...exceptions import JobInterrupted
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..outages import pause_before_restart
@@ -27,7 +28,9 @@ from ..watchdog import CHECK_EVERY, VitalThread
 from .process_runner import ProcessOptions, ProcessRunner
 
 #: Requeues a job for which no process could be started.
-_without_process: Final = partial(released, delay=timedelta(seconds=15))
+_without_process: Final = partial(
+    released, delay=timedelta(seconds=15), error=JobInterrupted("No process could be started.")
+)
 
 #: Seconds that a suspect waits for its turn: it would lose an attempt if the worker were killed.
 _SUSPECT_WAIT: Final = 0.25
