@@ -173,7 +173,7 @@ def _log_once(alias: str) -> None:
     logger.warning(
         "Database %r is reached through a pooler that may be in transaction mode, so idle workers "
         "poll for jobs. To wake them at once, set PGJOBS['LISTEN_DATABASE'] to a direct "
-        "connection, or set PGJOBS['SESSION_POOLING'] = True if the pooler is in session mode. To "
+        "connection, or set PGJOBS['SESSION_POOLING'] = True if you use session mode. To "
         "silence this message, set PGJOBS['LISTEN'] = False.",
         alias,
     )
