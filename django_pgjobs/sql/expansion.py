@@ -15,7 +15,7 @@ The paths of ``job_columns.py`` are column lists, which a statement uses like ``
     job.@KEPT                   job.id, job.job_name, …
     job.@KEPT EXCLUDE (id)      job.job_name, …
     @ENQUEUED_PARAMETERS        %(job_name)s::text, …
-    @ENQUEUED_ARRAYS            %(job_name)s::text[], …
+    @ENQUEUED_ARRAYS            %(job_name_array)s::text[], …
 """
 
 from __future__ import annotations
@@ -41,14 +41,18 @@ _COLUMN_LIST: Final = re.compile(
 )
 
 
-def _placeholders(path: Path, suffix: str = "") -> str:
-    return ", ".join(f"%({column.field})s::{column.type}{suffix}" for column in columns_of(path))
+def _parameters(path: Path) -> str:
+    return ", ".join(f"%({column.field})s::{column.type}" for column in columns_of(path))
+
+
+def _arrays(path: Path) -> str:
+    return ", ".join(f"%({column.field}_array)s::{column.type}[]" for column in columns_of(path))
 
 
 _CONSTANTS: Final = {
-    "ENQUEUED_PARAMETERS": _placeholders(ENQUEUED),
-    "ENQUEUED_ARRAYS": _placeholders(ENQUEUED, "[]"),
-    "FIRED_ARRAYS": _placeholders(FIRED, "[]"),
+    "ENQUEUED_PARAMETERS": _parameters(ENQUEUED),
+    "ENQUEUED_ARRAYS": _arrays(ENQUEUED),
+    "FIRED_ARRAYS": _arrays(FIRED),
     "SETTLE": f"'{SETTLE}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},

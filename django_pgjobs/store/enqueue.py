@@ -129,7 +129,7 @@ def enqueue_jobs(
     """Write many jobs in one statement. See sql/enqueue/enqueue_jobs.sql."""
     params = {
         "ids": None if ids is None else list(ids),
-        **{name: list(map(attrgetter(name), jobs)) for name in WRITTEN},
+        **{f"{name}_array": list(map(attrgetter(name), jobs)) for name in WRITTEN},
     }
     return fetch_rows(connection, "enqueue/enqueue_jobs", params, WrittenJob)
 

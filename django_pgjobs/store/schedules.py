@@ -137,13 +137,15 @@ def fire_slots(
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
         "jitters": [firing.jitter for firing in firings],
-        **{name: [getattr(firing, name) for firing in firings] for name in fields_of(FIRED)},
+        **{f"{name}_array": [getattr(one, name) for one in firings] for name in fields_of(FIRED)},
         "now": now,
     }
-    if any(params["idempotency_key"]) and (expired := find_expired_slots(connection, firings)):
+    if any(params["idempotency_key_array"]) and (
+        expired := find_expired_slots(connection, firings)
+    ):
         release_keys(connection, expired)
     fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
-    if any(params["group_key"]):
+    if any(params["group_key_array"]):
         assign_positions(connection, sorted(slot.job_id for slot in fired))
     return fired
 

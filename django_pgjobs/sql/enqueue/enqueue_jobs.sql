@@ -4,10 +4,10 @@
 --
 -- Arrays of one length, an element for each job, as in enqueue_job:
 -- @ENQUEUED_ARRAYS
--- scheduled_at      timestamptz[]
--- delay             interval[]
--- expires_at        timestamptz[]
--- expires_in        interval[]
+-- scheduled_at_array  timestamptz[]
+-- delay_array         interval[]
+-- expires_at_array    timestamptz[]
+-- expires_in_array    interval[]
 --
 -- Returns `position` (from 1) and `id` of each job written. A position is missing when an
 -- unfinished job, or an earlier one of the same call, holds its key.
@@ -25,10 +25,10 @@ WITH given AS MATERIALIZED (
     FROM unnest(
         %(ids)s::bigint[],
         @ENQUEUED_ARRAYS,
-        %(scheduled_at)s::timestamptz[],
-        %(delay)s::interval[],
-        %(expires_at)s::timestamptz[],
-        %(expires_in)s::interval[]
+        %(scheduled_at_array)s::timestamptz[],
+        %(delay_array)s::interval[],
+        %(expires_at_array)s::timestamptz[],
+        %(expires_in_array)s::interval[]
     ) WITH ORDINALITY AS jobs (id, @ENQUEUED, scheduled_at, delay, expires_at, expires_in, position)
     ORDER BY jobs.position
 ),
