@@ -82,11 +82,12 @@ def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
     for role, command, exit_code in [
         ("admin", ["pgjobs_doctor"], 1),
         ("maintenance", ["pgjobs_maintain", "--once"], 0),
-        ("worker", ["pgjobs_worker", "--until-empty", "--maintain"], 0),
+        ("worker", ["pgjobs_worker", "--until-empty"], 0),
+        ("worker", ["pgjobs_worker", "--until-empty", "--maintain"], 1),
     ]:
         code, (grants, policies, *others) = remedies_of(site, role, *command)
 
         assert code == exit_code
         assert "pgjobs_output" in grants
         assert "pgjobs_steps" in policies
-        assert any("without --maintain" in line for line in others) == (role == "worker")
+        assert any("without --maintain" in line for line in others) == ("--maintain" in command)
