@@ -81,7 +81,7 @@ migrations: $(READY) ## check that models and migrations agree
 ### Generated files
 .PHONY: reference messages grants plans
 
-reference: $(READY) ## generate the API, settings and signals pages from the source
+reference: $(READY) ## generate the API, schema, settings and signals pages from the source
 	$(BIN)/python -m tools.reference
 
 messages: $(READY) ## bring the translations up to date with the texts
@@ -90,7 +90,7 @@ messages: $(READY) ## bring the translations up to date with the texts
 grants: $(READY) ## derive the privileges of database roles from the statements
 	$(BIN)/python tools/grants.py
 
-plans: $(READY) ## write a migration with cached plans for the frequent statements that have changed
+plans: $(READY) ## write the migration for the database functions that have changed
 	$(BIN)/python -m tools.plans
 
 ### Long searches (CONTRIBUTING.md says which to run after which change)

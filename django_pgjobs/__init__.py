@@ -66,4 +66,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"

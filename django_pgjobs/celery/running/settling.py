@@ -25,6 +25,7 @@ from ...models.jobs import find_job
 from ...shards import on_shard
 from ...states import JobStatus
 from ...store.celery_tasks import was_cancelled_by_erasure
+from ...store.execute import JobId
 from .. import internals
 from ..loading import uses_transport
 from ..messages import task_id_of
@@ -40,7 +41,9 @@ def settle_task(app: Any, context: JobContext) -> None:
     if job is None:
         return
     is_erased = OUTLINE in (job.meta or ())
-    is_private = is_erased or was_cancelled_by_erasure(connections[context.database], job.pk)
+    is_private = is_erased or was_cancelled_by_erasure(
+        connections[context.database], JobId(job.pk)
+    )
     outline = outline_of(job, with_custom=True) if is_private else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
