@@ -32,6 +32,7 @@ class JobWorker(models.Model):
     schedule_owner = models.TextField(null=True)
     unsynced_schedules = TextListField(null=True)
     unsynced_since = models.DateTimeField(null=True)
+    is_stopping = models.BooleanField(default=False)
 
     objects = AliasManager()
 

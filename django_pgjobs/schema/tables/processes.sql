@@ -27,6 +27,8 @@ CREATE UNLOGGED TABLE job_workers (
     unsynced_schedules  text[],
     -- Null while none differs.
     unsynced_since      timestamptz,
+    -- It was told to stop, as by SIGTERM. False if it is stopping because of a fault.
+    is_stopping         boolean     NOT NULL DEFAULT false,
 
     CONSTRAINT job_workers_pkey PRIMARY KEY (worker_id),
     -- What NOTIFY accepts: with any other channel, each enqueue would fail.

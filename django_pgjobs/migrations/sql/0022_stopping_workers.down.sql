@@ -1,0 +1,3 @@
+-- Reverses 0022_stopping_workers.
+
+ALTER TABLE job_workers DROP COLUMN is_stopping;
