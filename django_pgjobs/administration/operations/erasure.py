@@ -32,7 +32,7 @@ from ..access.audit import record
 from ..access.tenants import tenants_of
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
-from ..privacy.erased_tasks import find_erasable_hooks, find_task_ids, keeping_outlines
+from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
 from .cancellations import cancel_because
 from .reasons import check_reason
@@ -196,9 +196,7 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         found |= new
         for part in batched(sorted(new), BATCH):
             if unfinished := _unfinished(part):
-                cancel_because(
-                    actor, unfinished, Cause(EndReason.ERASED), reason="Data is erased."
-                )
+                cancel_because(actor, unfinished, Cause(EndReason.ERASED), reason=REASON)
                 running.update(_unfinished(unfinished))
         # In this order, a job that finishes in between is reported, so its hook is never missed.
         ids = hooks = find_erasable_hooks(new, scrub=True)

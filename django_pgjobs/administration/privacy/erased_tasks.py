@@ -27,6 +27,9 @@ from .task_formats import read_message, walk
 #: The hook's queue, which every worker serves.
 SETTLE_QUEUE: Final = "pgjobs.celery"
 
+#: The reason with which an erasure cancels jobs.
+REASON: Final = "Data is erased."
+
 #: The key of the outline in an erased job's meta.
 OUTLINE: Final = "celery_outline"
 

@@ -18,11 +18,13 @@ from kombu.utils import json
 
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
-from django_pgjobs.administration.privacy.erased_tasks import REASON
+from django_pgjobs.administration.operations.cancellations import cancel_because
 from django_pgjobs.administration.privacy.erasure_search import Search
 from django_pgjobs.celery import ResultBackend
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.states import EndReason
+from django_pgjobs.store.administer import Cause
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import url
 
@@ -57,7 +59,7 @@ def erase(request):
 
     def erase():
         if request.param == "the hook runs meanwhile":
-            operations.cancel([ActiveJob.objects.get().pk], reason=REASON)
+            cancel_because(None, [ActiveJob.objects.get().pk], Cause(EndReason.ERASED), reason="")
             run_jobs()
         operations.erase(operations.Person(text=EMAIL))
         assert tables_with(EMAIL) == []
