@@ -81,6 +81,13 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 #: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 
+#: How many shutdowns may kill a job for free while it makes no progress. It may be their cause:
+#: a failed liveness probe or a memory watchdog sends the same signal as a deploy.
+FREE_SHUTDOWNS = 10
+
+#: The fingerprint of attempts whose worker was killed during a graceful shutdown.
+KILLED_WHILE_STOPPING = "00d7c1a95e3b62f4"
+
 #: The fingerprint of a job that was cancelled because it had expired.
 EXPIRED = "expired"
 

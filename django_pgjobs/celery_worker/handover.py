@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any
 
 from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
@@ -15,11 +15,13 @@ from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 from ..celery import internals
 from ..celery.runs import revocation
 from ..definitions.attempts.context import mark_final_error
+from ..definitions.attempts.shutdowns import SIGNAL_SPREAD
 from ..definitions.definition import JobDefinition
 from ..exceptions import JobTimeout, ProcessDied
 from ..store.finish import AttemptOutcome
 from ..worker.attempts import Attempt
 from ..worker.run.endings import classify, process_died, released
+from ..worker.run.excuses import excused_by_shutdown
 from .execution import Report
 
 
@@ -54,7 +56,10 @@ class Handover:
         if is_reported:
             mark_final_error(self.attempt.context, error)
         if isinstance(error, ProcessDied):
-            self.end(process_died(self.attempt, error, "", is_first=False))
+            ending = process_died(self.attempt, error, "", is_first=False)
+            if not is_reported and _got_stop_signal(error):
+                ending = excused_by_shutdown(self.attempt, ending)
+            self.end(ending)
         else:
             self.end(classify(self.attempt, error))
 
@@ -142,3 +147,14 @@ class Handover:
         else:
             self.fail(death, is_reported=False)
         internals.forget_request(self.request)
+
+
+def _got_stop_signal(death: ProcessDied) -> bool:
+    """Return whether SIGTERM has ended a child, and reaches the worker too."""
+    # Billiard's error has the exit code only in its message.
+    if "SIGTERM" not in str(death):
+        return False
+    deadline = monotonic() + SIGNAL_SPREAD
+    while not internals.is_worker_stopping() and monotonic() < deadline:
+        sleep(0.01)
+    return internals.is_worker_stopping()

@@ -108,6 +108,12 @@ class CeleryWorker(Worker):
             if settings.database == attempt.context.database:
                 feed.in_flight.set_aside([attempt])
 
+    def _is_told_to_stop(self) -> bool:
+        # Celery waits for its tasks before it stops this worker.
+        if self._stop_reason is None:
+            return internals.is_worker_stopping()
+        return super()._is_told_to_stop()
+
     def _stop_as_isolated(self) -> None:
         """Keep reconnecting, as Celery's worker does with any broker."""
 

@@ -46,7 +46,7 @@ GRANT SELECT, INSERT, UPDATE (job_id, taken_at, expires_at) ON job_keys TO :"wor
 GRANT SELECT, INSERT, UPDATE (place), DELETE ON job_places TO :"worker";
 GRANT SELECT, INSERT, UPDATE (gate), DELETE ON job_seats TO :"worker";
 GRANT INSERT ON job_statistics TO :"worker";
-GRANT SELECT, INSERT, UPDATE (queues, running, slots, heartbeat_at, channel, idle_queues, idle_since, memory_bytes, schedule_owner, unsynced_schedules, unsynced_since), DELETE ON job_workers TO :"worker";
+GRANT SELECT, INSERT, UPDATE (queues, running, slots, heartbeat_at, channel, idle_queues, idle_since, memory_bytes, schedule_owner, unsynced_schedules, unsynced_since, is_stopping), DELETE ON job_workers TO :"worker";
 GRANT SELECT, INSERT, UPDATE (epoch, fence_token, created_at, scheduled_at, expires_at, started_at, locked_at, lease_expires, status, attempt, max_attempts, claims, priority, payload_version, losses, cancel_requested, cancel_reason, is_probe, locked_by, idempotency_key, group_key, batch_id, held_by, held_cost, payload, meta, progress, inspection, advanced_at, cancel_end_reason, cancel_cause_id), DELETE ON jobs_active TO :"worker";
 GRANT SELECT, INSERT ON jobs_completed TO :"worker";
 GRANT SELECT ON kept_epochs TO :"worker";

@@ -67,6 +67,7 @@ class FeedDependencies:
         on_drain: Receives whether an operator has drained the worker.
         on_empty: Called when a database has no job left that could run now.
         on_isolation: Called while a database has been unreachable for longer than a lease.
+        is_told_to_stop: Returns whether the worker is stopping on request, as in a deploy.
     """
 
     id: WorkerId
@@ -84,6 +85,7 @@ class FeedDependencies:
     on_drain: Callable[[Feed, bool], None]
     on_empty: Callable[[Feed], None]
     on_isolation: Callable[[], None]
+    is_told_to_stop: Callable[[], bool] = lambda: False
 
 
 class Feed:
@@ -187,6 +189,7 @@ class Feed:
             inspect=self._worker.inspect,
             on_unwanted=self._worker.interrupt,
             on_isolation=self._worker.on_isolation,
+            is_told_to_stop=self._worker.is_told_to_stop,
             random=self._worker.random,
         )
 

@@ -102,6 +102,7 @@ class Worker:
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
         self._stopping = threading.Event()
+        self._stop_reason: StopReason | None = None
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[StopReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
@@ -117,6 +118,7 @@ class Worker:
             capacity=self._capacity,
             turns=self._turns,
             stopping=self._stopping,
+            is_told_to_stop=self._is_told_to_stop,
             random=self._random,
             submit=self._submit,
             interrupt=self._interrupt,
@@ -157,6 +159,10 @@ class Worker:
         """True as soon as there is a reason to stop."""
         return self._stopping.is_set() or not self._stops.empty()
 
+    def _is_told_to_stop(self) -> bool:
+        # Any other reason may be a job's fault, even if a signal follows.
+        return self._stop_reason is StopReason.ASKED
+
     def stop(self) -> None:
         """Request a graceful shutdown. Safe to call from a signal handler."""
         self._stops.put(StopReason.ASKED)
@@ -176,7 +182,7 @@ class Worker:
         )
         with thread_deaths(lambda: self._stops.put(StopReason.FAILED)):
             self._start()
-            reason = self._wait_for_reason()
+            reason = self._stop_reason = self._wait_for_reason()
             self._stopping.set()
             self._wake_claimers()
             log_aside(

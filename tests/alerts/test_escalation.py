@@ -109,7 +109,15 @@ CASES = {
 }
 
 #: These concern the whole site, and grow by their consequences or by the schedules that they name.
-OF_THE_SITE = {"unavailable", "standby", "read_only", "clock", "maintenance", "unsynced_schedules"}
+OF_THE_SITE = {
+    "unavailable",
+    "standby",
+    "read_only",
+    "clock",
+    "maintenance",
+    "unsynced_schedules",
+    "killed_while_stopping",
+}
 
 #: Each further schedule, tenant or finding gets its own alert.
 SEPARATE = {"late_schedule", "tenant_move", "database", "partitions"}

@@ -11,12 +11,17 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from ...states import FREE_SHUTDOWNS
+
 if TYPE_CHECKING:
     from .context import JobContext
 
+#: The cause that reap_leases.sql counts too. Progress restarts its count, despite its limit.
+SHUTDOWN: Final = "shutdown"
+
 #: Beyond these, attempts count. An outage interrupts a job once, because nothing is claimed
 #: until it is over. But while only new connections are refused, workers go on claiming.
-_LIMITS: Final = {"interrupted": 5, "refused": 100, "unmigrated": 25}
+_LIMITS: Final = {"interrupted": 5, "refused": 100, "unmigrated": 25, SHUTDOWN: FREE_SHUTDOWNS}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +46,8 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
     has_advanced = context._has_saved_cursor or (journal and journal.finished_steps)  # noqa: SLF001
     if has_advanced and cause not in _LIMITS:
         counts = {}
+    elif has_advanced and cause == SHUTDOWN:
+        counts.pop(cause, None)
     number = counts[cause] = counts.get(cause, 0) + 1
     return FreeRetry(number, json.dumps(counts), number <= _LIMITS.get(cause, number))
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from ...outcomes import suspension_in
 from ...states import Outcome
+from .shutdowns import signal_codes, wait_for_shutdown
 
 if TYPE_CHECKING:
     from ...store.finish import Ending
@@ -34,11 +36,15 @@ class Lifecycle:
         """Called when the handler has returned or raised, before the middleware sees that."""
         if context._journal is not None:
             context._journal.settle(error)
+        if error is not None and not self.is_external:
+            wait_for_shutdown(context, error)
 
     async def aafter_call(self, context: JobContext, error: BaseException | None) -> None:
         """Async version of ``after_call``."""
         if context._journal is not None:
             await context._journal.asettle(error)
+        if error is not None and not self.is_external and signal_codes(context, error):
+            await asyncio.to_thread(wait_for_shutdown, context, error)
 
     def handled_error(self, context: JobContext) -> BaseException | None:
         """Return the error that a returned Retry, Snooze or Cancel responds to, if any."""

@@ -21,7 +21,8 @@ from ...store.migrations import awaited_migration
 from ...store.outages import connection_of, is_unavailable
 from ...store.steps import Step
 from ..attempts.errors import chain_of, class_path
-from ..attempts.free_retries import count_retry, slowdown
+from ..attempts.free_retries import SHUTDOWN, count_retry, slowdown
+from ..attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
 from ..attempts.timeouts import interruptible, uninterruptible
 from ..gates.exhaustion import exhaustion_in
 from ..registry import registry
@@ -123,6 +124,8 @@ class Call:
         if self.atomic and journal.has_finished(step):
             raise error
         may_repeat = 1 not in {self.max_attempts, journal.context.max_attempts}
+        if may_repeat:
+            self._suspend_if_signaled(step, error)
         if may_repeat and awaited_migration(chain_of(error)):
             retry = count_retry(journal.context, "unmigrated")
             if retry.is_allowed:
@@ -136,7 +139,19 @@ class Call:
         if counted < tries:
             retry = count_retry(journal.context, "breaker")
             delay, journal.free_retries = max(delay, slowdown(retry.number)), retry.counts
-        journal.save_failure(replace(step, retries=counted, time_left=delay), error)
+        self._retry(replace(step, retries=counted), error, delay, tries)
+
+    def _suspend_if_signaled(self, step: Step, error: Exception) -> None:
+        """Retry for free after a deploy's signal. The handler must not compensate for that."""
+        context = self.journal.context
+        wait_for_shutdown(context, error)
+        if is_caused_by_shutdown(context, error) and not isinstance(error, Cancel):
+            self.journal.free_retries = count_retry(context, SHUTDOWN).counts
+            self._retry(step, error, timedelta(0), step.retries + 1)
+
+    def _retry(self, step: Step, error: Exception, delay: timedelta, tries: int) -> NoReturn:
+        journal = self.journal
+        journal.save_failure(replace(step, time_left=delay), error)
         journal.failed_steps += 1
         message = "A step failed and will be retried: id=%s attempt=%s error=%s"
         logger.warning(message, journal.job_id, tries, class_path(error))

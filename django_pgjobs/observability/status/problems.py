@@ -74,6 +74,7 @@ class Kind(StrEnum):
     DEAD_JOBS = "dead_jobs"
     FAILING = "failing"
     UNRESPONSIVE_WORKER = "unresponsive_worker"
+    KILLED_WHILE_STOPPING = "killed_while_stopping"
     BREAKER = "breaker"
     TENANT_MOVE = "tenant_move"
     DEADLOCK = "deadlock"

@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...conf import get_settings
+from ...states import KILLED_WHILE_STOPPING
 from ...store.breakers import BreakerState
 from ...store.maintenance.database_state import DatabaseState, ServerState
 from ...store.monitoring.gates import HeldJobs
@@ -40,6 +41,9 @@ STRAYS_AT_MOST: Final = 1_000
 
 #: Outlasts a default lease, and the time between two checks of the database.
 _GRACE: Final = timedelta(seconds=90)
+
+#: How long a worker that was killed while stopping is reported.
+_KILLED_WITHIN: Final = timedelta(hours=1)
 
 #: Maintenance retries after a lock timeout, and meanwhile the DEFAULT partition takes the rows.
 _PARTITIONS_GRACE: Final = timedelta(minutes=5)
@@ -107,6 +111,18 @@ def unresponsive_worker_problem(
         age=worker.silence,
         size=worker.running,
     )
+
+
+def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
+    """Yield one problem if workers were recently killed during a graceful shutdown."""
+    killed = [one for one in failures if one.fingerprint == KILLED_WHILE_STOPPING]
+    if names := [one.job_name for one in killed if one.last_age < _KILLED_WITHIN]:
+        yield describe(
+            _("A worker was killed while stopping, before it could requeue its jobs."),
+            _("In flight: %(names)s.") % {"names": _first_of(names)},
+            _("Lower SHUTDOWN_TIMEOUT, or allow more time before SIGKILL."),
+            kind=Kind.KILLED_WHILE_STOPPING,
+        )
 
 
 def _first_of(names: Iterable[str]) -> str:

@@ -4,6 +4,8 @@
 -- backoff_base  interval     see end_attempts
 -- backoff_cap   interval     see end_attempts
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
+-- shutdowns     int          how many shutdowns are excused while a job makes no progress
+-- fingerprint   text         of the attempts that such a shutdown has ended
 -- now           timestamptz  null for the server's clock
 --
 -- next_status gives the job's new status. The attempt is fatal for a suspect that ran alone. A job is
@@ -16,10 +18,13 @@
 -- Losing the whole worker only proves a suspect guilty if the worker had no other job: hundreds
 -- of suspects may have been waiting there. Their attempts do count, so a job that kills workers ends up dead.
 --
--- Everything needed is on the row, so this works in a process without the handlers' code. A lease that was
+-- A worker that was told to stop and then killed proves nothing about its jobs. They are retried
+-- immediately, with no attempt or loss counted, except for a started job with max_attempts = 1.
+--
+-- Everything needed is stored, so this works in a process without the handlers' code. A lease that was
 -- renewed meanwhile is seen under the row lock and left alone. Every reaped attempt gets a job_attempts row
 -- with the outcome lost, even if its job is cancelled: resolve_attempts assumes that the worker wrote any
--- other outcome. Lost attempts with the same job name share a fingerprint.
+-- other outcome. Crashes with the same job name share a fingerprint.
 --
 -- Returns a row for each reaped attempt: `id`, `job_name`, `queue_name`, `worker_id`,
 -- `attempt` and `status` (the job's new one).
@@ -32,6 +37,7 @@ WITH found AS MATERIALIZED (
         @is_superseded(jobs_active) AS is_superseded,
         @runs_once(jobs_active) AS runs_once,
         @runs_once(jobs_active) AND NOT @has_used_only_attempt(jobs_active) AS is_unstarted,
+        coalesce(jobs_active.meta -> 'outages', '{}') AS free_retries,
         jobs_active.cancel_requested
     FROM jobs_active
     WHERE @is_running(jobs_active)
@@ -72,14 +78,33 @@ expired AS MATERIALIZED (
         @next_status(
             found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
         ) AS status,
-        @fingerprint_of('lost ' || found.job_name) AS fingerprint
+        excuse.is_excused,
+        found.free_retries || jsonb_build_object('shutdown', shutdown.number) AS free_retries,
+        CASE
+            WHEN excuse.is_excused
+            THEN ' was killed while stopping. Lower SHUTDOWN_TIMEOUT, or allow more time before SIGKILL.'
+            ELSE ' did not renew it.'
+        END AS explanation,
+        CASE WHEN excuse.is_excused THEN %(fingerprint)s::text ELSE @fingerprint_of('lost ' || found.job_name) END AS fingerprint
     FROM found
     JOIN owners ON owners.locked_by = found.locked_by
+    LEFT JOIN LATERAL (
+        SELECT CASE
+                WHEN found.locked_at <= greatest(
+                    (SELECT job_cursors.saved_at FROM job_cursors WHERE job_cursors.job_id = found.id),
+                    (SELECT max(step.finished_at) FROM pgjobs_steps AS step WHERE step.job_id = found.id)
+                ) THEN 1
+                ELSE coalesce((found.free_retries ->> 'shutdown')::integer, 0) + 1
+            END AS number
+        FROM job_workers
+        WHERE job_workers.worker_id = found.locked_by AND job_workers.is_stopping
+    ) AS shutdown ON true
+    CROSS JOIN LATERAL (SELECT (shutdown.number <= %(shutdowns)s::integer) IS TRUE AS is_excused) AS excuse
     CROSS JOIN LATERAL (
-        SELECT found.is_suspect AND NOT owners.had_company AS is_pill,
+        SELECT found.is_suspect AND NOT excuse.is_excused AND NOT owners.had_company AS is_pill,
             CASE
                 WHEN found.runs_once THEN found.is_unstarted
-                ELSE owners.had_company AND NOT found.is_suspect
+                ELSE excuse.is_excused OR owners.had_company AND NOT found.is_suspect
             END AS is_uncounted
     ) AS verdict
     -- An atomic job that has committed can only be completed.
@@ -99,7 +124,7 @@ recorded AS (
         expired.finished_at,
         'lost',
         'django_pgjobs.exceptions.LeaseLost',
-        'The lease expired: worker ' || expired.locked_by || ' did not renew it.',
+        'The lease expired: worker ' || expired.locked_by || expired.explanation,
         expired.fingerprint,
         @release_of(expired.locked_by)
     FROM expired
@@ -113,11 +138,16 @@ waiting AS (
             WHEN expired.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
             ELSE jobs_active.started_at
         END,
-        losses = jobs_active.losses + 1,
+        losses = jobs_active.losses + (NOT expired.is_excused)::integer,
+        meta = CASE
+            WHEN expired.is_excused
+            THEN coalesce(jobs_active.meta - 'prepaid', '{}') || jsonb_build_object('outages', expired.free_retries)
+            ELSE jobs_active.meta
+        END,
         is_probe = false,
         cancel_requested = false,
         -- A job that is lost again and again before its only attempt starts backs off too.
-        scheduled_at = expired.finished_at + random() * make_interval(
+        scheduled_at = expired.finished_at + (NOT expired.is_excused)::integer * random() * make_interval(
             secs => least(
                 extract(epoch FROM %(backoff_cap)s::interval),
                 extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(greatest(expired.attempt, jobs_active.losses - 2), 30) - 1) - 1)
@@ -147,7 +177,7 @@ finished AS (
             WHEN expired.is_pill AND expired.status = 'dead'
             THEN 'A poison pill: it was in flight in three lost processes, the last time alone. The last was '
                 || expired.locked_by || '.'
-            ELSE 'The lease of the last attempt expired: worker ' || expired.locked_by || ' did not renew it.'
+            ELSE 'The lease of the last attempt expired: worker ' || expired.locked_by || expired.explanation
         END AS error_message,
         expired.fingerprint,
         NULL AS result,

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from ...states import JobStatus
+from ...states import FREE_SHUTDOWNS, KILLED_WHILE_STOPPING, JobStatus
 from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 
 
@@ -46,6 +46,8 @@ def reap_leases(
         "backoff_base": backoff_base,
         "backoff_cap": backoff_cap,
         "has_shards": has_shards,
+        "shutdowns": FREE_SHUTDOWNS,
+        "fingerprint": KILLED_WHILE_STOPPING,
         "now": now,
     }
     return fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)
@@ -133,6 +135,11 @@ def record_worker(
         "is_draining": is_draining,
     }
     return bool(fetch_values(connection, "maintain/record_worker", params)[0])
+
+
+def mark_stopping(connection: Executor, *, worker_id: WorkerId) -> None:
+    """Record that a worker was told to stop. See sql/maintain/mark_stopping.sql."""
+    execute(connection, "maintain/mark_stopping", {"worker_id": worker_id})
 
 
 def delete_worker(connection: Executor, *, worker_id: WorkerId) -> None:

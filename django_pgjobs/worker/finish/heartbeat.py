@@ -29,7 +29,7 @@ from ...store.finish import (
     resolve_attempts,
 )
 from ...store.hung_jobs import report_inspection
-from ...store.maintenance.upkeep import delete_worker, record_worker
+from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
 from ..attempts import Attempt, AttemptsInFlight
 from ..listener import Listener
 from ..run.reporting import cancel_lost, errors_logged
@@ -43,6 +43,9 @@ _LAST_BEAT: Final = 5.0
 
 #: Seconds between progress writes. One small statement covers all of a worker's handlers.
 _REPORT_EVERY: Final = 1.0
+
+#: Seconds within which a stop signal is noticed. It has to be recorded before SIGKILL follows.
+_NOTICE_WITHIN: Final = 0.25
 
 #: The most handlers to inspect per check. Each may take a moment, and leases must not run out.
 _INSPECTED_AT_MOST: Final = 10
@@ -58,6 +61,7 @@ class Heartbeat(ServiceThread):
 
     Args:
         inspect: Returns the stack and log of an attempt that an operator is inspecting.
+        is_told_to_stop: Returns whether the worker is stopping on request. The reaper reads that.
         listener: Listens on the heartbeat's connection, until its next statement is due.
         on_drain: Called on each beat with whether an operator has drained the worker.
         on_unwanted: Called with a lost or cancelled attempt on each beat and check, until it ends.
@@ -85,6 +89,7 @@ class Heartbeat(ServiceThread):
         random: Random,
         inspect: Callable[[Attempt], Snapshot] = lambda attempt: Snapshot(),
         listener: Listener | None = None,
+        is_told_to_stop: Callable[[], bool] = lambda: False,
     ) -> None:
         super().__init__(
             "pgjobs-heartbeat",
@@ -107,6 +112,8 @@ class Heartbeat(ServiceThread):
         self._measurements = measurements
         self._is_draining = False
         self._recorded_queues: Sequence[str] = ()
+        self._is_told_to_stop = is_told_to_stop
+        self._recorded_stop = False
         self._inspect = inspect
         self._listener = listener
         self._on_drain = on_drain
@@ -123,7 +130,8 @@ class Heartbeat(ServiceThread):
 
     def _step(self) -> None:
         # Beat right away for a newly discovered queue, or it would be shown as having no worker.
-        if monotonic() >= self._beat_at or self._queues() != self._recorded_queues:
+        is_due = monotonic() >= self._beat_at or self._queues() != self._recorded_queues
+        if is_due or self._is_told_to_stop() != self._recorded_stop:
             self.beat()
             self._beat_at = monotonic() + self._interval
             self._check_at = monotonic() + self._check_interval
@@ -136,12 +144,13 @@ class Heartbeat(ServiceThread):
         due_at = min(self._beat_at, self._check_at, self._report_at)
         pause = max(0.0, due_at - monotonic())
         if not (self._listener and self._listener.listen_on(self._session.connection, pause)):
-            self._stopping.wait(pause)
+            self._stopping.wait(min(pause, _NOTICE_WITHIN))
 
     def beat(self) -> None:
         """Renew the lease of every attempt in flight, and update the worker's row."""
         attempts = self._in_flight.all()
         self._recorded_queues = queues = self._queues()
+        self._recorded_stop = self._is_told_to_stop()
         connection = self._session.connection
         started_at = monotonic()
         if attempts:
@@ -163,6 +172,10 @@ class Heartbeat(ServiceThread):
                 memory_bytes=resident_bytes(),
                 is_draining=self._is_draining,
             )
+            if self._recorded_stop:
+                # Stale grants, which the worker warns of at its start, must not fail a heartbeat.
+                with suppress(errors.InsufficientPrivilege):
+                    mark_stopping(connection, worker_id=self._worker_id)
             self._measurements.write(connection)
             self._on_drain(self._is_draining)
         self._renewed_at = started_at
@@ -229,7 +242,7 @@ class Heartbeat(ServiceThread):
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
                 mark_cancelled(attempt.context)
-            if not attempt.has_ended and (attempt.is_lost or attempt.context.is_cancelled):
+            if not attempt.has_ended and attempt.context._stop_reason:
                 self._on_unwanted(attempt)
         inspected = [attempt for attempt, renewal in answers if renewal.is_inspected]
         for attempt in inspected[:_INSPECTED_AT_MOST]:

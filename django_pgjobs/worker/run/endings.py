@@ -28,6 +28,7 @@ from ...definitions.attempts.errors import (
     traceback_of,
 )
 from ...definitions.attempts.free_retries import count_retry, slowdown
+from ...definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from ...definitions.pools import ASYNC
@@ -54,7 +55,7 @@ from ...states import EXPIRED, FAILURES, Outcome
 from ...store.finish import Ending
 from ...store.migrations import awaited_migration
 from ..attempts import Attempt
-from .excuses import excused, may_repeat
+from .excuses import excused, excused_by_shutdown, may_repeat
 from .reporting import log
 
 #: A job that this process can't run, because it lacks the code, a key, a migration or the
@@ -197,6 +198,9 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         traceback=traceback_of(error),
         fingerprint=fingerprint_of(error),
     )
+    # Another framework has already acted on its task's error.
+    if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):
+        return excused_by_shutdown(attempt, failure)
     if definition.breaker:
         failure = _under_breaker(attempt, definition, failure)
     if isinstance(error, Retry):
@@ -309,13 +313,17 @@ def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: 
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
     The exception is a job that was already suspected of crashing processes and has now crashed a
-    fresh one on its own. That is a poison pill, and the job is dead.
+    fresh one on its own. That is a poison pill, and the job is dead. A process that got the
+    signal of a shutdown hasn't crashed.
 
     Args:
         stack: The stack that the process wrote when it crashed. May be empty.
         is_first: Whether this was the process's first job, so no other job can be the cause.
     """
+    wait_for_shutdown(attempt.context, error)
     ending = replace(stopped_at(attempt, error, stack), outcome=Outcome.LOST)
+    if is_caused_by_shutdown(attempt.context, error):
+        return excused_by_shutdown(attempt, ending)
     if not (attempt.is_suspect and is_first):
         return ending
     pill = PoisonPill(

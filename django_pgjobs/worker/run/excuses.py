@@ -1,4 +1,4 @@
-"""Excuses: an attempt that failed because the job's own database was unavailable doesn't count.
+"""Excuses: an attempt that failed because of a shutdown or its database's outage doesn't count.
 
 A handler can also cause such an error itself, by ending its session or filling the disk, and
 nothing tells that from an outage. So a job has a limited number of excuses, counted in its meta.
@@ -14,7 +14,7 @@ from typing import Final
 from django.db import connections
 
 from ...definitions.attempts.errors import chain_of
-from ...definitions.attempts.free_retries import count_retry
+from ...definitions.attempts.free_retries import SHUTDOWN, count_retry
 from ...exceptions import JobInterrupted, JobTimeout
 from ...states import Outcome
 from ...store.finish import Ending
@@ -43,6 +43,21 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
         delay=timedelta(seconds=min(retry.number, _LONGEST_DELAY)),
         fingerprint=None,
         has_started=attempt.has_begun,
+        outages=retry.counts,
+    )
+
+
+def excused_by_shutdown(attempt: Attempt, failure: Ending) -> Ending:
+    """Like ``excused``, after a stop signal. ``retry_on`` and ``discard_on`` don't apply."""
+    retry = count_retry(attempt.context, SHUTDOWN)
+    if attempt.runs_once or not retry.is_allowed:
+        return failure
+    return replace(
+        failure,
+        outcome=Outcome.RELEASED,
+        may_retry=True,
+        delay=timedelta(0),
+        fingerprint=None,
         outages=retry.counts,
     )
 

@@ -19,9 +19,10 @@ from pathlib import Path
 from subprocess import Popen
 from time import sleep
 from typing import Any, Final
-from weakref import finalize
+from weakref import WeakSet, finalize
 
 from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.shutdowns import exit_code_readers
 from ...definitions.attempts.timeouts import uninterruptible
 from ...exceptions import JobTimeout, LeaseLost
 from ..process_changes import once, patch
@@ -39,6 +40,9 @@ _HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiproces
 
 #: Keeps the running programs of a context alive, by its ``id()``, though the handler drops them.
 _kept: Final[dict[int, list[Popen[Any]]]] = {}
+
+#: The programs that this process has signaled. Their exit codes are no sign of a shutdown.
+_signaled: Final[WeakSet[Any]] = WeakSet()
 
 
 def kill_programs(job: JobContext) -> None:
@@ -194,6 +198,29 @@ def track_programs() -> None:
         for kind, name in ((Popen, "__init__"), (BaseProcess, "start")):
             patch(kind, name, _tracked(getattr(kind, name)))
         patch(Popen, "kill", _with_descendants(Popen.kill))
+        for kind, name in ((Popen, "send_signal"), (BaseProcess, "terminate")):
+            patch(kind, name, _noting_signal(getattr(kind, name)))
+        exit_code_readers.add(_exit_codes)
+
+
+def _noting_signal(send: Callable[..., None]) -> Callable[..., None]:
+    @wraps(send)
+    def note(program: Any, *args: Any, **kwargs: Any) -> None:
+        send(program, *args, **kwargs)
+        # Afterward, because Popen first checks whether the program has already exited.
+        if getattr(program, "returncode", None) is None:
+            _signaled.add(program)
+
+    return note
+
+
+def _exit_codes(job: JobContext) -> Iterator[int]:
+    for program in started_by(job, Popen, BaseProcess):
+        # It may be closed.
+        with suppress(AttributeError, ValueError):
+            code = program.returncode if isinstance(program, Popen) else program.exitcode
+            if code and program not in _signaled:
+                yield code
 
 
 def _tracked(start: Callable[..., None]) -> Callable[..., None]:

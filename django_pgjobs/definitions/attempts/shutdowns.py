@@ -1,0 +1,70 @@
+"""Shutdowns: recognize a failure that the signal of a deploy has caused.
+
+Some platforms signal every process, in no particular order. So a job's program may die a moment
+before its worker begins to stop, and such a failure waits for that moment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from concurrent.futures import BrokenExecutor
+from contextlib import suppress
+from time import sleep
+from typing import TYPE_CHECKING, Final
+
+from .errors import chain_of
+from .free_retries import SHUTDOWN, count_retry
+
+if TYPE_CHECKING:
+    from .context import JobContext
+
+#: The seconds by which a signal may reach a program before it reaches the worker.
+SIGNAL_SPREAD: Final = 2.0
+
+#: SIGHUP, SIGINT and SIGTERM, as Python and as a shell report them.
+_STOPPED: Final = frozenset({-1, -2, -15, 129, 130, 143})
+_KILLED: Final = frozenset({-9, 137})
+
+#: How ffmpeg exits on a signal. Ordinary failures look the same, so they wait only briefly.
+_UNCLEAR: Final = 255
+_UNCLEAR_SPREAD: Final = 0.25
+
+#: Each returns the exit codes of an attempt's programs, which many libraries' errors leave out.
+exit_code_readers: Final[set[Callable[[JobContext], Iterable[int]]]] = set()
+
+
+def is_caused_by_shutdown(context: JobContext, error: BaseException) -> bool:
+    """Return whether a stop signal explains ``error``, and the job gets a free retry for it."""
+    return (
+        context.is_stopping
+        and bool(signal_codes(context, error) - _KILLED)
+        and count_retry(context, SHUTDOWN).is_allowed
+    )
+
+
+def wait_for_shutdown(context: JobContext, error: BaseException) -> None:
+    """If a signal may explain ``error``, give it time to reach the worker too."""
+    stopping = context._stopping  # noqa: SLF001
+    if stopping is None or not (codes := signal_codes(context, error)):
+        return
+    if codes - _KILLED:
+        stopping.wait(SIGNAL_SPREAD if codes & _STOPPED else _UNCLEAR_SPREAD)
+    elif context.is_stopping:
+        # A deploy kills the worker next, which the reaper excuses. The OOM killer doesn't.
+        sleep(SIGNAL_SPREAD)
+
+
+def signal_codes(context: JobContext, error: BaseException) -> set[int]:
+    """Return the exit codes that point to a signal, for a failed job that may run again."""
+    is_over = context.max_attempts == 1 or context._stop_reason or context._is_cut_short
+    if is_over or not issubclass(type(error), Exception):
+        return set()
+    codes = {code for read in exit_code_readers for code in read(context)}
+    # Inspecting an exception runs the project's code.
+    with suppress(Exception):
+        for one in chain_of(error):
+            given = (getattr(one, name, None) for name in ("returncode", "exit_code"))
+            codes.update(code for code in given if type(code) is int)
+            if isinstance(one, BrokenExecutor):
+                codes.add(_UNCLEAR)
+    return codes & {*_STOPPED, *_KILLED, _UNCLEAR}
