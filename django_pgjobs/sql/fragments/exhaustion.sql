@@ -11,10 +11,11 @@
         AND report.used_at > @time
 )
 
--- usable_room(gate, time): like room_of_limit, but an exhausted limit has no room, even for a job that costs nothing.
+-- usable_room(gate, time): like room_of_limit, but a limit that is exhausted or set to 0 has no room, even for a
+-- resumed workflow or a job that costs nothing.
 (
-    SELECT CASE WHEN exhausted.until IS NULL THEN free.seats ELSE -1 END AS seats,
-        CASE WHEN exhausted.until IS NULL THEN free.uses ELSE -1 END AS uses,
+    SELECT CASE WHEN exhausted.until IS NULL AND setting.is_open THEN free.seats ELSE -1 END AS seats,
+        CASE WHEN exhausted.until IS NULL AND setting.is_open THEN free.uses ELSE -1 END AS uses,
         free.most,
         free.period,
         free.total,
@@ -22,4 +23,9 @@
         coalesce(exhausted.until, free.opens_at) AS opens_at
     FROM room_of_limit(@gate, @time) AS free
     CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
+    CROSS JOIN LATERAL (
+        SELECT least(coalesce(at_a_time_override, at_a_time), coalesce(per_period_override, per_period), 1) > 0 AS is_open
+        FROM limits
+        WHERE limits.name = split_part(@gate_subject(@gate), '/', 1)
+    ) AS setting
 )
