@@ -132,17 +132,19 @@ def _warn_of_unfinished_jobs(alias: str) -> None:
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Number a new shard, advance lagging sequences, and store the declared schedules and hooks.
+    """Number a new shard, advance lagging sequences, and store what the code declares.
 
     ``flush`` also sends this signal, without a plan.
     """
     # These need the app registry.
     from .administration.cron.declared_schedules import synchronize  # noqa: PLC0415
+    from .definitions.declarations import list_declarations  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.database.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
+    from .store.declarations import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
     from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415
     from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
@@ -170,6 +172,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         queue=settings.default_queue, max_attempts=settings.default_max_attempts
     )
     declare_hooks(connection, hooks)
+    store_declarations(connection, list_declarations(registry))
     with on_shard(using):
         changes = synchronize(registry)
     if verbosity and changes:

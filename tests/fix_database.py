@@ -57,6 +57,7 @@ _TABLES = (
     "pgjobs_messages",
     "pgjobs_output",
     "job_hooks",
+    "pgjobs_declarations",
     "queue_config",
     "tenant_config",
     "tenant_holds",

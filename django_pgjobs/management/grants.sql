@@ -62,6 +62,7 @@ GRANT SELECT, INSERT, UPDATE (is_success, result), DELETE ON pgjobs_celery_chord
 GRANT SELECT, INSERT, UPDATE (size, returned, expires_at), DELETE ON pgjobs_celery_chords TO :"worker";
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"worker";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"worker";
+GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_by, group_by, key_defaults) ON pgjobs_declarations TO :"worker";
 GRANT INSERT ON pgjobs_gate_changes TO :"worker";
 GRANT SELECT ON pgjobs_id_ranges TO :"worker";
 GRANT SELECT ON pgjobs_job_pauses TO :"worker";
@@ -114,6 +115,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_chord_parts TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_chords TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_results TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_revocations TO :"admin";
+GRANT SELECT ON pgjobs_declarations TO :"admin";
 GRANT SELECT, INSERT, DELETE ON pgjobs_gate_changes TO :"admin";
 GRANT SELECT ON pgjobs_id_ranges TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_job_pauses TO :"admin";
@@ -164,6 +166,7 @@ GRANT SELECT (group_id, task_id, is_addition, position, is_success) ON pgjobs_ce
 GRANT SELECT ON pgjobs_celery_chords TO :"reader";
 GRANT SELECT (key, is_success, expires_at) ON pgjobs_celery_results TO :"reader";
 GRANT SELECT ON pgjobs_celery_revocations TO :"reader";
+GRANT SELECT ON pgjobs_declarations TO :"reader";
 GRANT SELECT ON pgjobs_id_ranges TO :"reader";
 GRANT SELECT (job_name, job_names, paused_at, paused_by, paused_until) ON pgjobs_job_pauses TO :"reader";
 GRANT SELECT ON pgjobs_job_periods TO :"reader";

@@ -235,6 +235,20 @@ class IdRange(InternalModel):
         db_table = "pgjobs_id_ranges"
 
 
+class JobDeclaration(InternalModel):
+    job_name = models.TextField(primary_key=True)
+    queue_name = models.TextField(null=True)
+    priority = models.SmallIntegerField(null=True)
+    max_attempts = models.IntegerField(null=True)
+    payload_version = models.SmallIntegerField(null=True)
+    unique_by = TextListField(null=True)
+    group_by = TextListField(null=True)
+    key_defaults = models.JSONField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_declarations"
+
+
 class JobHook(InternalModel):
     job_name = models.TextField(primary_key=True)
     hook_name = models.TextField()

@@ -223,4 +223,8 @@ def test_flush_empties_every_table(site):
     site.manage("flush", "--no-input")
 
     # What the code declares is written again.
-    assert {name for name, rows in counts(site).items() if rows} == {"cron_schedules", "job_hooks"}
+    assert {name for name, rows in counts(site).items() if rows} == {
+        "cron_schedules",
+        "job_hooks",
+        "pgjobs_declarations",
+    }

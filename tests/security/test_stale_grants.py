@@ -91,3 +91,13 @@ def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
         assert "pgjobs_output" in grants
         assert "pgjobs_steps" in policies
         assert any("without --maintain" in line for line in others) == ("--maintain" in command)
+
+
+def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
+    with site.connect("owner") as owner:
+        owner.execute(f"REVOKE ALL ON pgjobs_declarations FROM {site.role('worker')}")
+        owner.execute("SELECT pgjobs_enqueue('tests.noop')")
+
+        run_command(site, "worker", "pgjobs_worker", "--until-empty")
+
+        assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]

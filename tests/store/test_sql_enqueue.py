@@ -8,7 +8,10 @@ import psycopg
 import pytest
 from django.db import connection as django_connection
 
+from django_pgjobs.definitions.declarations import list_declarations
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.store.declarations import store_declarations
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo
@@ -28,6 +31,8 @@ def columns(job_id):
 
 
 def test_it_writes_what_python_writes(connection):
+    store_declarations(connection, list_declarations(registry))
+
     assert columns(enqueue(connection)) == columns(echo.enqueue(7).id)
 
 

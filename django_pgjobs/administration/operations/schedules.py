@@ -12,6 +12,7 @@ from django.db.models.functions import Now
 
 from ...conf import get_connection, get_settings
 from ...definitions.arguments.payloads import encode
+from ...definitions.declarations import apply_declaration
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
@@ -23,6 +24,7 @@ from ...producer.waking import wake_queues
 from ...schedule_policies import Overlap
 from ...shards import on_shard
 from ...store.connections.hidden_values import bound_on_server
+from ...store.declarations import find_declaration
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ..access.actors import Actor, name_of, require
@@ -124,6 +126,9 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             payload=encode(schedule.payload),
             declared=registry.schedules,
         )
+        if definition is None:
+            stored = find_declaration(connection, schedule.job_name)
+            firing = apply_declaration(firing, stored, encode(schedule.payload))
         held = (
             find_held_slots(connection, [firing], all_aliases()) if firing.idempotency_key else []
         )

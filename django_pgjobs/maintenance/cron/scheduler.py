@@ -12,6 +12,7 @@ from typing import Any, Final
 import psycopg
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import InvalidSchedule
@@ -19,6 +20,7 @@ from ...producer.former_names import all_aliases
 from ...schedule_policies import Overlap
 from ...store.administer import limit_lock_wait
 from ...store.children import record_needs
+from ...store.declarations import find_declaration
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
 from ...store.schedules import (
@@ -111,7 +113,7 @@ class Scheduler:
             firing
             for schedule, decision in decisions
             if isinstance(decision, Decision)
-            for firing in self._firings(schedule, decision)
+            for firing in self._firings(connection, schedule, decision)
         ]
         firings, held, holders = _split_unique(connection, firings, self.registry)
         if holders:
@@ -137,11 +139,13 @@ class Scheduler:
                 wake_workers(connection, queue=queue, count=count)
         return fired
 
-    def _firings(self, schedule: DueSchedule, decision: Decision) -> list[Firing]:
+    def _firings(
+        self, connection: psycopg.Connection[Any], schedule: DueSchedule, decision: Decision
+    ) -> list[Firing]:
         definition = self.registry.find(schedule.job_name)
         first = decision.fire[:1]
         declared = self.registry.schedules
-        return [
+        firings = [
             firing_of(
                 schedule.id,
                 schedule.name,
@@ -158,6 +162,10 @@ class Scheduler:
             )
             for slot in decision.fire
         ]
+        if definition or not firings:
+            return firings
+        stored = find_declaration(connection, schedule.job_name)
+        return [apply_declaration(one, stored, schedule.payload) for one in firings]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,18 +1,19 @@
 -- Public: enqueues a job from SQL, in the caller's transaction.
 --
 -- It returns the job's id, or that of the unfinished job that holds the key. It takes the key of an expired job. A
--- workflow's child that it returns is spared by cancel(children=True), as in record_needs.sql.
+-- workflow's child that it returns is spared by cancel(children=True), as in record_needs.sql. An option that is
+-- null comes from pgjobs_declarations.
 CREATE FUNCTION pgjobs_enqueue(
     job_name         text,
     arguments        jsonb     DEFAULT '{}',
-    queue            text      DEFAULT 'default',
-    priority         integer   DEFAULT 0,
-    max_attempts     integer   DEFAULT 3,
+    queue            text      DEFAULT NULL,
+    priority         integer   DEFAULT NULL,
+    max_attempts     integer   DEFAULT NULL,
     delay            interval  DEFAULT '0',
     tenant           bigint    DEFAULT 0,
     idempotency_key  text      DEFAULT NULL,
     group_key        text      DEFAULT NULL,
-    payload_version  integer   DEFAULT 1
+    payload_version  integer   DEFAULT NULL
 )
 RETURNS bigint
 LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
@@ -20,15 +21,36 @@ LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
 DECLARE
     due timestamptz := statement_timestamp() + greatest(delay, interval '0');
     job_id bigint;
+    declared pgjobs_declarations;
+    new_meta jsonb;
 BEGIN
     IF jsonb_typeof(arguments) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'The arguments of % must be an object with the names of parameters as keys.', job_name
             USING ERRCODE = 'invalid_parameter_value';
     END IF;
+    -- A restore without privileges loses the grant to PUBLIC.
+    IF has_table_privilege('pgjobs_declarations'::text, 'SELECT') THEN
+        SELECT * INTO declared FROM pgjobs_declarations AS known WHERE known.job_name = job_name;
+    END IF;
+    IF declared.job_name IS NULL AND max_attempts IS NULL THEN
+        new_meta := jsonb_build_object('provisional_attempts', true);
+    END IF;
+    queue := coalesce(queue, declared.queue_name, 'default');
+    priority := coalesce(priority, declared.priority, 0);
+    max_attempts := coalesce(max_attempts, declared.max_attempts, 3);
+    payload_version := coalesce(payload_version, declared.payload_version, 1);
+    IF idempotency_key IS NULL AND declared.unique_by = '{}' THEN
+        idempotency_key := '*';
+    ELSIF idempotency_key IS NULL AND declared.unique_by IS NOT NULL THEN
+        idempotency_key := pgjobs_key(declared.key_defaults || arguments, VARIADIC declared.unique_by);
+    END IF;
+    IF group_key IS NULL AND declared.group_by IS NOT NULL THEN
+        group_key := pgjobs_key(declared.key_defaults || arguments, VARIADIC declared.group_by);
+    END IF;
     LOOP
         INSERT INTO jobs_active AS job (
             epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
-            job_name, queue_name, idempotency_key, group_key, payload, payload_version
+            job_name, queue_name, idempotency_key, group_key, payload, payload_version, meta
         )
         SELECT jobs_epoch.last_value, tenant, statement_timestamp(), due,
             CASE WHEN due > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
@@ -41,7 +63,7 @@ BEGIN
                 ),
                 70368744177664
             )::bigint,
-            job_name, queue, idempotency_key, group_key, arguments, payload_version
+            job_name, queue, idempotency_key, group_key, arguments, payload_version, new_meta
         FROM jobs_epoch
         ON CONFLICT DO NOTHING
         RETURNING job.id INTO job_id;

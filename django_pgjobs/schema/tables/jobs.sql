@@ -12,6 +12,7 @@
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
 -- | `prepaid` | It continues work that its rate limits have counted. |
+-- | `provisional_attempts` | Its `max_attempts` gives way to a declaration of 1 when it starts. |
 -- | `celery` | It is a Celery task with this id. |
 -- | `batch` | The batch that it joined after its enqueue. |
 CREATE TABLE jobs_active (
@@ -275,6 +276,28 @@ CREATE INDEX job_attempts_fingerprint ON job_attempts (fingerprint, finished_at)
 CREATE INDEX job_attempts_lost ON job_attempts (worker_id) WHERE outcome = 'lost';
 
 CREATE TABLE job_attempts_default PARTITION OF job_attempts DEFAULT;
+
+-- The options of each job name, for enqueueing without the job's code.
+--
+-- Workers and `migrate` write it. An option that is null doesn't apply. Without `SQL_DECLARED_OPTIONS`, all are null
+-- except a `max_attempts` of 1.
+CREATE TABLE pgjobs_declarations (
+    job_name         text  NOT NULL,
+    queue_name       text,
+    priority         smallint,
+    max_attempts     integer,
+    payload_version  smallint,
+    -- The names of the arguments in each key. An empty unique_by allows one job.
+    unique_by        text[],
+    group_by         text[],
+    -- The handler's defaults for those arguments.
+    key_defaults     jsonb NOT NULL,
+
+    CONSTRAINT pgjobs_declarations_pkey PRIMARY KEY (job_name)
+);
+
+-- Any role that may call pgjobs_enqueue needs it. It holds nothing but constants from the code.
+GRANT SELECT ON pgjobs_declarations TO PUBLIC;
 
 -- Which job runs when another has failed permanently.
 --

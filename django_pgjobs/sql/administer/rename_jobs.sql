@@ -20,7 +20,11 @@ SET job_name = %(job_name)s::text,
     payload = given.payload,
     payload_version = %(payload_version)s::smallint,
     max_attempts = CASE WHEN %(runs_once)s::boolean THEN least(job.max_attempts, job.attempt + 1) ELSE job.max_attempts END,
-    meta = given.meta - 'prepaid',
+    -- Only max_attempts = 1 keeps an interrupted job from starting again, and the worker sets that.
+    meta = CASE
+        WHEN %(runs_once)s::boolean AND job.attempt > 0 THEN coalesce(given.meta, '{}') || jsonb_build_object('provisional_attempts', true)
+        ELSE given.meta
+    END - 'prepaid',
     idempotency_key = given.idempotency_key,
     status = CASE WHEN @gate_prefix(job.held_by) IN (@LIMIT_GATE, @BREAKER_GATE, @PAUSE_GATE) THEN 'pending' ELSE job.status END,
     held_by = CASE WHEN @gate_prefix(job.held_by) NOT IN (@LIMIT_GATE, @BREAKER_GATE, @PAUSE_GATE) THEN job.held_by END,

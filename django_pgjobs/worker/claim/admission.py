@@ -22,12 +22,14 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ...definitions.declarations import list_declarations, settle_attempts
 from ...definitions.registry import Registry
 from ...gate_names import BREAKER, GROUP, SUPERSEDED
 from ...producer.unblocking import cancel_late_children
 from ...store.breakers import check_breakers
 from ...store.children import check_children
 from ...store.claim import ClaimedJob
+from ...store.declarations import store_declarations
 from ...store.execute import JobId, WorkerId
 from ...store.gates.admission import (
     GATE_LOCK_TIMEOUT,
@@ -50,7 +52,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 _SHORT_LOCK_TIMEOUT: Final = "100ms"
 _SHORT_TIMEOUT_FOR: Final = 60.0
 
-#: Seconds between attempts to store the limits and hooks that the code declares.
+#: Seconds between attempts to store the limits, hooks and options that the code declares.
 _DECLARE_EVERY: Final = 5.0
 
 #: Maximum size of a claim that is enlarged to get past blocked jobs.
@@ -101,11 +103,12 @@ class Admission:
         self._guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
         self._declared = self._limits = self._registry.limits()
         self._hooks = self._read_hooks()
+        self._options = list_declarations(self._registry)
         self._declare_at = 0.0
 
     def prepare(self, connection: psycopg.Connection[Any]) -> None:
-        """Store newly declared limits and hooks, and unblock jobs whose limits have permits."""
-        if (self._limits or self._hooks) and monotonic() >= self._declare_at:
+        """Store what is newly declared, and unblock jobs whose limits have permits."""
+        if (self._limits or self._hooks or self._options) and monotonic() >= self._declare_at:
             self._declare_at = monotonic() + _DECLARE_EVERY
             self._declare(connection)
         self._unblocker.unblock_due(connection)
@@ -121,6 +124,12 @@ class Admission:
             with suppress(errors.LockNotAvailable):
                 declare_hooks(connection, self._hooks)
                 self._hooks = []
+        if self._options:
+            with suppress(errors.LockNotAvailable):
+                # A role with the grants of an older release leaves this to migrate.
+                with suppress(errors.InsufficientPrivilege):
+                    store_declarations(connection, self._options)
+                self._options = []
 
     def opens_in(self) -> float | None:
         """Return the seconds until a rate limit with blocked jobs has permits again, or None."""
@@ -198,6 +207,8 @@ class Admission:
         self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
     ) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
+        for job in jobs:
+            settle_attempts(job, self._registry.peek(job.job_name))
         refuse_superseded(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}

@@ -1,0 +1,81 @@
+"""Apply what ``@job`` declares to jobs that are enqueued without their code.
+
+``pgjobs_enqueue()`` never has the code, and a process that fires schedules may not. They read the
+declarations that ``migrate`` and workers have stored.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import replace
+
+from ..conf import get_settings
+from ..store.claim import ClaimedJob
+from ..store.declarations import Declaration
+from ..store.schedules import Firing
+from .definition import JobDefinition
+from .gates.keys import encoded_arguments, named_key
+
+
+def list_declarations(definitions: Iterable[JobDefinition]) -> list[Declaration]:
+    """Return the row to store for each current and former job name."""
+    return [_declaration_of(one, name) for one in definitions for name in one.names]
+
+
+def _declaration_of(definition: JobDefinition, name: str) -> Declaration:
+    settings, attempts = get_settings(), _attempts_of(definition)
+    if not settings.sql_declared_options:
+        return Declaration(job_name=name, max_attempts=1 if attempts == 1 else None)
+    # With a key, the waiting job of a debounced definition would swallow the newer arguments.
+    unique_by = None if definition.debounce else definition.unique_by
+    defaults = definition.encoded_arguments("{}")
+    names = [*(unique_by or ()), *definition.group_by]
+    return Declaration(
+        job_name=name,
+        queue_name=definition.queue or settings.default_queue,
+        priority=definition.priority,
+        max_attempts=attempts,
+        payload_version=definition.payload_version,
+        unique_by=unique_by,
+        group_by=definition.group_by or None,
+        key_defaults=json.dumps({one: defaults[one] for one in names}),
+    )
+
+
+def _attempts_of(definition: JobDefinition) -> int:
+    return definition.max_attempts or get_settings().default_max_attempts
+
+
+def apply_declaration(firing: Firing, declared: Declaration | None, payload: str) -> Firing:
+    """Return a schedule's job with the stored options, as ``pgjobs_enqueue()`` applies them."""
+    if declared is None:
+        return firing
+    arguments = encoded_arguments(payload, json.loads(declared.key_defaults))
+    key = None
+    if declared.unique_by is not None:
+        key = named_key(arguments, declared.unique_by) if declared.unique_by else "*"
+    return replace(
+        firing,
+        queue=declared.queue_name or firing.queue,
+        priority=declared.priority or firing.priority,
+        max_attempts=declared.max_attempts or firing.max_attempts,
+        idempotency_key=key,
+        group_key=named_key(arguments, declared.group_by) if declared.group_by else None,
+    )
+
+
+def settle_attempts(job: ClaimedJob, definition: JobDefinition | None) -> None:
+    """Let a claimed job start only once if it is declared so, and nobody asked for more.
+
+    Its row changes when the start is recorded, before the handler is called.
+    """
+    if (
+        job.meta
+        # Cheaper than decoding, but the project's own metadata could match too.
+        and '"provisional_attempts"' in job.meta
+        and "provisional_attempts" in json.loads(job.meta)
+        and definition is not None
+        and _attempts_of(definition) == 1
+    ):
+        job.attempt = job.max_attempts = 1

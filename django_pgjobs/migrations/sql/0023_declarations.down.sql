@@ -1,0 +1,3 @@
+-- Reverses 0023_declarations.
+
+DROP TABLE pgjobs_declarations;

@@ -1,0 +1,231 @@
+"""What ``@job`` declares holds however the job arrives."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+
+import pytest
+from django.contrib.auth import get_user_model
+from django.core.management import call_command
+from django.core.management.sql import emit_post_migrate_signal
+from django.db import connection
+from django.test import Client
+from django.urls import reverse
+
+from django_pgjobs import enqueue, job, operations
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.testing import advance, run_jobs
+
+pytestmark = pytest.mark.usefixtures("db", "declare")
+
+DECLARED = {
+    "queue_name": "bank",
+    "priority": 5,
+    "max_attempts": 1,
+    "payload_version": 2,
+    "idempotency_key": 'order,currency=7,"EUR"',
+    "group_key": "order=7",
+}
+NO_KEYS = {"idempotency_key": None, "group_key": None}
+PLAIN = {"queue_name": "default", "priority": 0, "max_attempts": 3, "payload_version": 1} | NO_KEYS
+VERSION = {"payload_version": 2, "upcast": lambda arguments, version: arguments}
+
+
+@pytest.fixture
+def opted_in(settings):
+    settings.PGJOBS = getattr(settings, "PGJOBS", {}) | {"SQL_DECLARED_OPTIONS": True}
+
+
+def declare_pay(**changes):
+    options = {"max_attempts": 1, "unique_by": ["order", "currency"], "group_by": "order"}
+
+    @job(name="pay", queue="bank", priority=5, **VERSION, **options | changes)
+    def pay(order: int, currency: str = "EUR") -> None:
+        raise OSError
+
+    return pay
+
+
+def declare_other(**options):
+    @job(name="other", **options)
+    def other(order: int) -> None:
+        raise OSError
+
+    return other
+
+
+def migrate():
+    emit_post_migrate_signal(0, False, "default")
+
+
+def stored():
+    return ActiveJob.objects.values(*DECLARED).get(job_name="pay")
+
+
+def by_sql(options="", name="pay"):
+    with connection.cursor() as cursor:
+        cursor.execute(f"SELECT pgjobs_enqueue(%s, %s{options})", [name, json.dumps({"order": 7})])
+        return cursor.fetchone()[0]
+
+
+def by_form():
+    client = Client()
+    client.force_login(get_user_model().objects.create_superuser("operator"))
+    client.post(reverse("admin:django_pgjobs_activejob_enqueue") + "?job=pay", {"arg-order": "7"})
+
+
+def by_clone():
+    original = enqueue("pay", {"order": 7})
+    original.cancel()
+    operations.clone(original.id)
+
+
+def by_schedule(*, has_code=True, is_manual=False):
+    schedule = operations.put_schedule("pay", name="pay", cron="0 * * * *", arguments={"order": 7})
+    if not has_code:
+        del registry._definitions["pay"]
+    if is_manual:
+        operations.run_schedule(schedule.pk)
+    else:
+        advance(timedelta(hours=1), schedules=["pay"])
+
+
+def by_hook():
+    del registry._definitions["pay"]
+    other = declare_other(on_failure=declare_pay(unique_by=None, group_by=()), **VERSION)
+    migrate()
+    other.enqueue(7).cancel()
+
+
+def by_move():
+    operations.move([declare_other(group_by="order").enqueue(7).id], job="pay")
+
+
+#: Each way to arrive, and how it is documented to differ.
+ARRIVALS = {
+    "sql": (by_sql, {}),
+    "command": (lambda: call_command("pgjobs_enqueue", "pay", "order=7"), {}),
+    "form": (by_form, {}),
+    "clone": (by_clone, {}),
+    "schedule": (by_schedule, {}),
+    "schedule without the code": (lambda: by_schedule(has_code=False), {}),
+    "manual run": (lambda: by_schedule(is_manual=True), {}),
+    "manual run without the code": (lambda: by_schedule(has_code=False, is_manual=True), {}),
+    "hook": (by_hook, NO_KEYS),
+    "move": (by_move, {"queue_name": "default", "priority": 0}),
+}
+
+
+@pytest.mark.parametrize("way", ARRIVALS)
+def test_a_job_gets_its_declared_options(opted_in, way):
+    arrive, differences = ARRIVALS[way]
+    declare_pay()
+    migrate()
+
+    arrive()
+
+    assert stored() == DECLARED | differences
+
+
+@pytest.mark.parametrize("way", ARRIVALS)
+def test_a_job_runs_once_without_the_setting(way):
+    declare_pay()
+    migrate()
+
+    ARRIVALS[way][0]()
+
+    assert stored()["max_attempts"] == 1
+
+
+@pytest.mark.parametrize(("declared", "expected"), [(1, 1), (25, 3)])
+def test_turning_the_setting_off_restores_the_defaults(opted_in, settings, declared, expected):
+    declare_pay(max_attempts=declared)
+    migrate()
+    settings.PGJOBS = settings.PGJOBS | {"SQL_DECLARED_OPTIONS": False}
+    migrate()
+
+    by_sql()
+
+    assert stored() == PLAIN | {"max_attempts": expected}
+
+
+def test_explicit_arguments_win(opted_in):
+    declare_pay()
+    migrate()
+
+    by_sql(", 'default', 0, 3, '0', 0, 'a', 'b', 1")
+
+    assert stored() == PLAIN | {"idempotency_key": "a", "group_key": "b"}
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"unique_by": ()}, {"unique_by": "currency"}, {"unique_for": 60}]
+)
+def test_sql_finds_the_duplicate_from_python_once_a_worker_has_started(opted_in, options):
+    pay = declare_pay(**options)
+    run_jobs()
+
+    assert pay.enqueue(7).id == by_sql()
+
+
+def test_a_debounced_job_does_not_swallow_newer_arguments(opted_in):
+    declare_pay(debounce=60)
+    migrate()
+
+    assert by_sql() != by_sql()
+
+
+def test_a_former_name_has_the_declaration_too(opted_in):
+    declare_pay(former_names=["charge"])
+    migrate()
+
+    by_sql(name="charge")
+
+    assert ActiveJob.objects.values(*DECLARED).get() == DECLARED
+
+
+@pytest.mark.parametrize(
+    ("declared", "options", "is_dead"),
+    [(1, "", True), (1, ", max_attempts => 3", False), (2, "", False)],
+)
+def test_a_job_from_before_its_deploy_runs_once(declared, options, is_dead):
+    by_sql(options)
+    declare_pay(max_attempts=declared)
+
+    assert len(run_jobs(raise_errors=False)) == 1
+    assert CompletedJob.objects.filter(status="dead", max_attempts=1).exists() == is_dead
+
+
+def test_a_moved_retry_is_not_repeated_after_an_interruption():
+    declare_pay()
+    moved = declare_other(group_by="order", backoff=1).enqueue(7)
+    run_jobs(raise_errors=False)
+    operations.move([moved.id], job="pay")
+    advance(60)
+
+    run_jobs(raise_errors=False)
+
+    # Any other number lets a shutdown requeue the started job.
+    assert CompletedJob.objects.get().max_attempts == 1
+
+
+@pytest.mark.parametrize("may_read", [True, False])
+def test_a_role_needs_no_new_grant(opted_in, may_read):
+    declare_pay(group_by=())
+    migrate()
+    role = f"{connection.settings_dict['NAME']}_trigger"
+    with connection.cursor() as cursor:
+        if not may_read:
+            cursor.execute("REVOKE ALL ON pgjobs_declarations FROM PUBLIC")
+        cursor.execute(
+            f"CREATE ROLE {role}; GRANT SELECT, INSERT ON jobs_active, queue_config TO {role};"
+            f"GRANT ALL ON SEQUENCE jobs_epoch, jobs_id TO {role}; SET LOCAL ROLE {role}"
+        )
+        by_sql()
+        cursor.execute("RESET ROLE")
+
+    assert stored() == (DECLARED | {"group_key": None} if may_read else PLAIN)
+    run_jobs(raise_errors=False)
+    assert CompletedJob.objects.get().max_attempts == 1
