@@ -35,6 +35,7 @@ from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulF
 from django_pgjobs.administration.operations import cancellations, steps
 from django_pgjobs.models import AuditEntry
 from django_pgjobs.models.steps import JobStep
+from django_pgjobs.store.administer import Cause
 from tests import factories
 from tests.app.jobs import noop
 
@@ -73,6 +74,9 @@ def redrive_from_step(actor):
 #: A call to every function that changes something on behalf of an actor.
 ACTS = {
     "cancel": lambda who: operations.cancel(who, [factories.pending_job().pk]),
+    "cancel_because": lambda who: cancellations.cancel_because(
+        who, [factories.pending_job().pk], Cause(), reason=""
+    ),
     "cancel_with_children": lambda who: cancellations.cancel_with_children(
         who, [factories.pending_job().pk]
     ),

@@ -128,6 +128,9 @@ class TestCompleteJobs:
             "fingerprint",
             "result",
             "log",
+            "end_reason",
+            "cause_id",
+            "cause_gate",
         }
         assert {name: getattr(finished, name) for name in kept} == {
             name: getattr(job, name) for name in kept
