@@ -12,6 +12,7 @@ import psycopg
 from .. import signals
 from ..store.claim import list_queues, stage_jobs, wake_idle_workers
 from ..store.execute import JobId
+from ..store.expiry import expire_retries
 from ..store.maintenance.upkeep import expire_jobs
 from .service import Report
 
@@ -45,7 +46,7 @@ class Stager:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expirer:
-    """Cancels jobs that have not started by their ``expires_at``."""
+    """Cancels jobs that have not started, or been retried, by their ``expires_at``."""
 
     interval: timedelta = timedelta(seconds=10)
     name: str = "expirer"
@@ -53,6 +54,7 @@ class Expirer:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Expire one batch."""
         expired = expire_jobs(connection, limit=batch_size)
+        expired += expire_retries(connection, limit=batch_size)
         self.report(expired)
         return Report(touched=expired, is_full=len(expired) >= batch_size)
 

@@ -1,5 +1,5 @@
 -- has_expired(job, time): whether it is too late, at a time, for a row of jobs_active to start. Never null.
--- Expiry only applies until the job's first start.
+-- This only applies until the job's first start. After it, see is_late_retry.
 (@job.expires_at IS NOT NULL AND @job.expires_at <= @time AND @job.started_at IS NULL)
 
 -- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
@@ -7,3 +7,34 @@
 
 -- expiry_reason(job): the error message for a row of jobs_active that has expired.
 'Expired: not started by ' || @job.expires_at::text || '.' || coalesce(' It was held by ' || @job.held_by || '.', '')
+
+-- last_ending(job): the latest recorded attempt since a job's last redrive, other than a plain requeue, for a FROM clause.
+(
+    SELECT ending.outcome, ending.error_class, ending.error_message
+    FROM job_attempts AS ending
+    WHERE ending.job_id = @job.id
+        AND ending.generation = @job.generation
+        AND (ending.outcome <> 'released' OR ending.error_class IS NOT NULL)
+    ORDER BY ending.claim DESC
+    LIMIT 1
+)
+
+-- is_late_retry(job): whether a row of jobs_active would start over after its expiry.
+-- A plain snooze is no retry, except after a failed step, and clears the counts of free retries in `outages`.
+-- A job with a checkpoint, a receipt, a finished step or a wait doesn't start over.
+-- CASE keeps the planner from turning the lookups into joins.
+(
+    @job.expires_at <= statement_timestamp()
+    AND CASE
+        WHEN @job.started_at IS NULL OR @is_superseded(@job) THEN false
+        WHEN (SELECT saved.cursor IS NOT NULL FROM job_cursors AS saved WHERE saved.job_id = @job.id) THEN false
+        WHEN (
+            SELECT true FROM pgjobs_steps AS step
+            WHERE step.job_id = @job.id AND (step.result IS NOT NULL OR step.kind <> 'step')
+            LIMIT 1
+        ) THEN false
+        ELSE @job.meta ? 'outages'
+            OR (SELECT true FROM pgjobs_steps AS step WHERE step.job_id = @job.id AND step.error IS NOT NULL LIMIT 1)
+            OR (SELECT latest.outcome <> 'snoozed' OR latest.error_class IS NOT NULL FROM @last_ending(@job) AS latest)
+    END
+)

@@ -3,7 +3,7 @@
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- The deadline only applies to the first start: running, retrying and snoozed jobs never expire.
+-- For jobs that have started before, see expire_retries.
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

@@ -1,0 +1,149 @@
+"""With RETRY_AFTER_EXPIRY off, a job doesn't start over after its expiry."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from datetime import timedelta
+
+import pytest
+
+from django_pgjobs import JobContext, LimitExhausted, Snooze
+from django_pgjobs.conf import get_settings
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import StorageUnavailable
+from django_pgjobs.maintenance.stager import Expirer
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.states import EndReason, Outcome
+from django_pgjobs.store.finish import Success
+from django_pgjobs.store.handlers import save_receipt
+from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.testing.worker import InlineWorker
+from tests.app.jobs import fail_once, noop, snooze
+from tests.store import calls
+
+DAY = timedelta(days=1)
+
+
+@pytest.fixture(autouse=True)
+def _strict(db, settings):
+    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
+
+
+def refuse():
+    raise ConnectionError("no gateway")
+
+
+def assert_expired(job):
+    row = CompletedJob.objects.get(pk=job.id)
+    assert (row.status, row.end_reason, row.claims) == ("cancelled", EndReason.EXPIRED, 1)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [ConnectionError("gateway"), StorageUnavailable("gateway"), LimitExhausted("gateway", 9)],
+)
+def test_a_retry_expires_with_its_last_error(declare, error):
+    @declare(on_failure=noop)
+    def send_code():
+        raise error
+
+    job = send_code.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+    advance(2 * DAY)
+
+    assert [run.name for run in run_jobs()] == [noop.name]
+    assert_expired(job)
+    assert "gateway" in job.error
+
+
+def test_a_retry_in_time_runs():
+    job = fail_once.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+    advance("1h")
+    run_jobs()
+
+    assert job.status == "completed"
+
+
+def test_a_retry_after_a_crash_expires_and_can_be_redriven():
+    job = noop.using(expires=DAY).enqueue()
+    run_jobs(crash_after="claim")
+    advance(2 * DAY)
+
+    assert run_jobs() == []
+    assert_expired(job)
+    job.redrive()
+    assert len(run_jobs()) == 1
+
+
+def test_a_worker_refuses_a_retry_that_waited_too_long_without_maintenance():
+    job = fail_once.using(expires=DAY, group="one").enqueue()
+    follower = noop.using(group="one").enqueue()
+    run_jobs(raise_errors=False)
+    ActiveJob.objects.filter(pk=job.id).update(status="pending")
+    advance(2 * DAY)
+
+    with closing(InlineWorker(get_settings(), registry)) as worker:
+        assert worker.claim().job.id == follower.id
+    assert_expired(job)
+
+
+def test_maintenance_expires_a_retry_that_is_not_due_unless_it_is_locked(connection, connect):
+    job = noop.using(expires=DAY).enqueue()
+    calls.end(connection, *calls.claim_jobs(connection).jobs, Outcome.FAILED, delay=9 * DAY)
+    advance(2 * DAY)
+
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active FOR UPDATE")
+        assert Expirer().run_once(connect(), batch_size=9).touched == []
+    assert Expirer().run_once(connection, batch_size=9).touched == [job.id]
+
+
+def test_an_atomic_job_that_has_committed_does_not_expire(connection):
+    noop.using(expires=DAY).enqueue()
+    (claimed,) = calls.claim_jobs(connection).jobs
+    calls.end(connection, claimed, Outcome.LOST)
+    save_receipt(connection, Success(claimed.id, claimed.fence_token, None))
+    advance(2 * DAY)
+
+    assert Expirer().run_once(connection, batch_size=9).touched == []
+
+
+def test_a_snooze_is_no_retry_even_after_a_failure(declare):
+    @declare
+    def poll(context: JobContext):
+        return refuse() if context.claims == 1 else Snooze(DAY)
+
+    poll.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+    advance("1h")
+    snooze.using(expires=DAY).enqueue()
+    run_jobs()
+    advance(2 * DAY)
+
+    assert len(run_jobs()) == 2
+
+
+@pytest.mark.parametrize(
+    ("begin", "goes_on"),
+    [
+        (lambda context: context.step("first", int), True),
+        (lambda context: context.sleep("first", DAY), True),
+        (lambda context: context.save_cursor(0), True),
+        (lambda context: context.cursor, False),
+        (lambda context: context.step("first", refuse), False),
+        (lambda context: context.step("first", refuse, max_attempts=5), False),
+    ],
+    ids=["step", "wait", "checkpoint", "no checkpoint", "failed step", "retried step"],
+)
+def test_only_a_job_that_is_partway_goes_on(declare, begin, goes_on):
+    @declare
+    def export(context: JobContext):
+        begin(context)
+        refuse()
+
+    export.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+    advance(2 * DAY)
+
+    assert len(run_jobs(raise_errors=False)) == goes_on
