@@ -64,6 +64,7 @@ def explain_claim_and_completion(
         "fence_tokens": [job.fence_token for job in jobs],
         "results": [None] * len(jobs),
         "logs": [None] * len(jobs),
+        "overriding": None,
         "worker_id": "explain",
         "now": None,
     }

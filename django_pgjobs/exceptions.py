@@ -29,6 +29,7 @@
     │   ├── UndecodablePayload
     │   └── JobTimeout
     ├── EventRefused                   by an outbox target
+    ├── ResultNotStored                when code reads the result of a job
     ├── ShardUnavailable               by operations on several databases
     └── OperationError                 by operations such as cancel and redrive
         ├── JobNotFound                also when code looks up a job by id
@@ -234,6 +235,10 @@ class JobTimeout(AttemptError):
 
 class EventRefused(PgJobsError):
     """An outbox target rejected an event. It is retried, as after any other error."""
+
+
+class ResultNotStored(PgJobsError):
+    """A job is completed, but its result could not be stored. The message says why."""
 
 
 class ShardUnavailable(PgJobsError):

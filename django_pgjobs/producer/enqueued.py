@@ -19,6 +19,7 @@ from django.db import connections
 from ..conf import get_settings
 from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.progress import JobProgress, progress_of
+from ..definitions.attempts.results import check_stored, missing_reason
 from ..exceptions import JobNotFound
 from ..parsing import Duration, ParseError, parse_id, short_repr
 from ..shards import on_shard_of
@@ -42,7 +43,7 @@ _FIRST_PAUSE: Final = 0.02
 _GROWTH: Final = 1.5
 _LONGEST_PAUSE: Final = 1.0
 
-Outcome: TypeAlias = Literal["created", "found", "replaced", "added"]
+Outcome: TypeAlias = Literal["created", "found", "replaced", "added", "missing"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,7 @@ class JobState:
     progress: JobProgress | None = None
     result: Any = None
     error: str | None = None
+    missing_reason: str | None = None
 
 
 class _StateCache:
@@ -103,6 +105,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         ``"created"``: it wrote this job. ``"found"``: this job had the key and was left unchanged.
         ``"replaced"``: this job got the new arguments. ``"added"``: the job to be replaced had
         already started, so this one was written in addition.
+        ``"missing"``: ``if_missing="skip"`` found no job, so nothing was written, and ``id`` is 0.
         """
         return getattr(self, "_outcome", "created" if self.created else "found")
 
@@ -132,8 +135,14 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
 
     @property
     def result(self) -> Any:
-        """The handler's return value, or None unless the job is completed."""
-        return self._read_details().result
+        """The handler's return value, or None unless the job is completed.
+
+        Raises:
+            ResultNotStored: the value could not be stored, and ``EXACT_OUTCOMES`` is on.
+        """
+        state = self._read_details()
+        check_stored(self.id, state.missing_reason)
+        return state.result
 
     @property
     def error(self) -> str | None:
@@ -361,11 +370,13 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
     state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), alias)
     if not has_details:
         return state
+    stored = getattr(job, "result", None)
     return replace(
         state,
         has_details=True,
         progress=progress_of(getattr(job, "progress", None)),
-        result=decode_stored(getattr(job, "result", None)),
+        result=decode_stored(stored),
+        missing_reason=missing_reason(stored),
         error=error,
     )
 

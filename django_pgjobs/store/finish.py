@@ -27,12 +27,16 @@ from .execute import (
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
 @dataclass(slots=True)
 class Success:
-    """An attempt that succeeded. ``result`` is JSON text, and ``log`` is the captured log."""
+    """An attempt that succeeded. ``result`` is JSON text, and ``log`` is the captured log.
+
+    With ``overrides_cancellation``, the job is completed even if its cancellation was requested.
+    """
 
     id: JobId
     fence_token: FenceToken
     result: str | None
     log: str | None = None
+    overrides_cancellation: bool = False
     outcome: ClassVar[Outcome] = Outcome.COMPLETED
 
 
@@ -141,12 +145,14 @@ def complete_jobs(
     """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql."""
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
+    overriding = [success.fence_token for success in successes if success.overrides_cancellation]
     params = {
         "ids": bigints([success.id for success in successes]),
         "fence_tokens": bigints([success.fence_token for success in successes]),
         # NULL stands for an array of nulls, and is cheaper for psycopg than an empty array.
         "results": results if any(results) else None,
         "logs": logs if any(logs) else None,
+        "overriding": bigints(overriding) if overriding else None,
         "worker_id": worker_id,
         "now": now,
     }

@@ -15,6 +15,7 @@ from ..definitions.arguments.encryption import read_arguments
 from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.errors import BETWEEN
+from ..definitions.attempts.results import check_stored, missing_reason
 from ..definitions.registry import registry
 from ..definitions.steps.journal import Journal
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
@@ -67,7 +68,9 @@ class JobRun:
     @property
     def result(self) -> Any:
         """The handler's return value, as it was stored."""
-        return decode_stored(getattr(self.job, "result", None))
+        stored = getattr(self.job, "result", None)
+        check_stored(self.id, missing_reason(stored))
+        return decode_stored(stored)
 
     @property
     def output(self) -> str:

@@ -150,7 +150,7 @@ class Attempt:
         """Whether the handler has timed out or was told to stop."""
         if self.running._is_cut_short:
             return True
-        return self.context.is_cancelled and all(one.context.is_cancelled for one in self.chunk)
+        return all(one.context._stop_reason for one in self.together)
 
     @property
     def is_shielded(self) -> bool:

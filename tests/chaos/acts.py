@@ -19,6 +19,7 @@ from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
 from tests.fix_workers import PATIENCE, ROOT, Process
 from tests.own_server import make_synchronous
+from tests.suite_settings import base_settings
 
 #: How many jobs one operator action or lock storm affects.
 SOME = 5
@@ -30,7 +31,8 @@ class Chaos:
 
     Attributes:
         done: number of injected faults of each kind.
-        cancelled: job and generation of each cancellation that was promised.
+        cancelled: job and generation of each cancellation that was promised, and the claim that
+            may still complete the job, or 0.
         touched: jobs that may have been cancelled or redriven.
     """
 
@@ -41,7 +43,7 @@ class Chaos:
         self._restarting = threading.Lock()
         self._errors: list[BaseException] = []
         self.done: Counter[str] = Counter()
-        self.cancelled: list[tuple[int, int]] = []
+        self.cancelled: list[tuple[int, int, int]] = []
         self.touched: set[int] = set()
 
     def do(self, fault: Fault) -> None:
@@ -229,7 +231,14 @@ class Chaos:
             generations = dict(rows)
             self.touched.update(generations)
             cancelled = cancel_jobs(connection, list(generations), reason="chaos")
-            promised = [(job.id, generations[job.id]) for job in cancelled]
+            # Only the transfers are atomic, and so can be undone.
+            may_finish = connection.execute(
+                "SELECT id, claims FROM jobs_active "
+                "WHERE %s AND cancel_requested AND job_name !~ 'transfer'",
+                [base_settings().get("EXACT_OUTCOMES", False)],
+            ).fetchall()
+            claims = dict(may_finish)
+            promised = [(job.id, generations[job.id], claims.get(job.id, 0)) for job in cancelled]
         self.cancelled += promised
 
     def redrive_jobs(self, fault: Fault) -> None:

@@ -262,7 +262,7 @@ def _committed(made: Site) -> int:
 
 
 def _end(
-    made: Site, cancelled: Sequence[tuple[int, int]] = (), touched: Collection[int] = ()
+    made: Site, cancelled: Sequence[tuple[int, int, int]] = (), touched: Collection[int] = ()
 ) -> Verdict:
     """Wait until every job has finished, and check."""
     began = monotonic()

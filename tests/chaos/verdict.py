@@ -74,13 +74,13 @@ class Verdict:
 
 
 def judge(
-    site: Site, *, cancelled: Iterable[tuple[int, int]] = (), touched: Collection[int] = ()
+    site: Site, *, cancelled: Iterable[tuple[int, int, int]] = (), touched: Collection[int] = ()
 ) -> Verdict:
     """Check every guarantee after all jobs should have finished.
 
     Args:
         site: its workers may still run.
-        cancelled: job and generation of each cancellation that was promised.
+        cancelled: the promised cancellations, as in ``Chaos``.
         touched: jobs that an operator may have cancelled or redriven.
     """
     verdict = Verdict()
@@ -140,7 +140,7 @@ def _judge_enqueues(
     connection: psycopg.Connection[Any],
     ledger: Ledger,
     orders: Collection[str],
-    cancelled: Iterable[tuple[int, int]],
+    cancelled: Iterable[tuple[int, int, int]],
 ) -> None:
     """Fill the ledger of the invariants, and resolve commits of unknown outcome."""
     committed: list[int] = []
@@ -165,7 +165,12 @@ def _judge_enqueues(
     fill_enqueued(connection, committed, rolled_back)
     fill_executed(connection, ledger.events)
     with connection.cursor() as cursor:
-        cursor.executemany("INSERT INTO ledger.cancelled VALUES (%s, %s)", list(cancelled))
+        cursor.executemany(
+            "INSERT INTO ledger.cancelled SELECT job, generation "
+            "FROM (VALUES (%s, %s, %s)) AS promised (job, generation, claim) WHERE NOT EXISTS "
+            "(SELECT FROM jobs_completed WHERE (id, claims, status) = (job, claim, 'completed'))",
+            list(cancelled),
+        )
     verdict.figures["enqueues"] = dict(verdicts)
     verdict.figures["enqueued"] = len(committed)
 

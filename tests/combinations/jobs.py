@@ -57,7 +57,8 @@ def _hold(context, on_cancel):
     releases, forever = f"releases {context.tenant_id}", f"open {context.tenant_id}"
     seen = _count(releases)
     while _count(releases) == seen and not _count(forever):
-        if context.is_cancelled and on_cancel != "ignore":
+        if on_cancel != "ignore" and context.is_cancelled:
+            _note("told", context)
             note_cancellation(context)
             return True
         sleep(0.02)

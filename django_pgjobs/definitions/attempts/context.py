@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import threading
 from contextvars import Context, ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import IntEnum, auto
 from time import monotonic
@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
 
-from ...conf import get_connection, get_settings
+from ...conf import get_settings
 from ...shards import on_shard
-from ...store.gates.dependencies import EndedParent, read_parents
+from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_value
 from ..schedules.slots import ScheduledSlot, slot_of
 from ..steps.journal import Journal
@@ -29,6 +29,7 @@ from .logs import AttemptLog
 from .output import START, Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress, text_of
+from .results import parents_of
 from .timeouts import uninterruptible
 from .uids import uid_of
 
@@ -90,7 +91,9 @@ class JobContext(BaseJobContext):
     _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
+    # The worker reads this instead of is_cancelled, which notes that the handler knows.
     _stop_reason: StopReason = StopReason.NONE
+    _has_seen_stop: bool = field(default=False, repr=False, compare=False)
     # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
@@ -234,7 +237,9 @@ class JobContext(BaseJobContext):
 
         If so, the handler should clean up and return. Its result is discarded.
         """
-        return bool(self._stop_reason)
+        if self._stop_reason:
+            self._has_seen_stop = True
+        return self._has_seen_stop
 
     @property
     def is_stopping(self) -> bool:
@@ -275,6 +280,11 @@ def mark_cancelled(context: JobContext) -> None:
 def tell_to_stop(context: JobContext, reason: StopReason) -> None:
     """Like ``mark_cancelled``, for any reason."""
     context._stop_reason = max(context._stop_reason, reason)
+
+
+def has_seen_stop(context: JobContext) -> bool:
+    """Return whether the handler has found ``is_cancelled`` to be true."""
+    return context._has_seen_stop  # noqa: SLF001
 
 
 def reported_progress(context: JobContext) -> Progress | None:
@@ -361,22 +371,3 @@ def keep_partial_work() -> None:
     """
     if (context := running_job()) is not None:
         context._keeps_partial_work = True
-
-
-def parents_of(job_id: int) -> list[EndedParent]:
-    """Return the outcomes of the jobs that this job waited for, ordered by id.
-
-    Raises:
-        LookupError: one of them is no longer in the history.
-    """
-    parents = read_parents(get_connection(), job_id)
-    for parent in parents:
-        if parent.status is None:
-            raise LookupError(
-                f"Job {job_id} depends on job {parent.id}, which is no longer in the history: "
-                "it was redriven, or its row was deleted."
-            )
-    return [
-        parent if parent.result is None else replace(parent, result=decode_value(parent.result))
-        for parent in parents
-    ]

@@ -32,7 +32,7 @@ def _pauses_of(context: JobContext) -> Iterator[float]:
     yield 0.0
     while (waited := monotonic() - started) < LONGEST_OUTAGE:
         # A cancelled job's finished work is still worth recording, but a lost attempt's isn't.
-        if context.is_cancelled and (context.is_stopping or waited > lease):
+        if context._stop_reason and (context.is_stopping or waited > lease):
             return
         yield min(0.1 + waited, 1.0)
 

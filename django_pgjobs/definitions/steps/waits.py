@@ -32,6 +32,7 @@ from ...store.steps import (
     wait_for_streams,
 )
 from ..arguments.payloads import encode
+from ..attempts.results import decode_parent
 from .journal import Journal
 from .values import name_problem
 
@@ -128,7 +129,9 @@ def wait_for(
                 at_most = LONGEST_DURATION if is_here else _POLL_OTHER_SHARD_EVERY
                 _suspend_until_deadline(journal, step, wait, at_most)
         step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
-    return None if step.timed_out else [EndedParent(*one) for one in journal.read(step)]
+    if step.timed_out:
+        return None
+    return [decode_parent(*one) for one in journal.unseal(step.name, step.result or "[]")]
 
 
 def _topics_of(name: str, on: object) -> list[str]:

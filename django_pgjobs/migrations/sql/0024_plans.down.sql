@@ -2,7 +2,7 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_complete_jobs_9166388e;
+DROP FUNCTION pgjobs_plan_complete_jobs_1295429f;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec;
 

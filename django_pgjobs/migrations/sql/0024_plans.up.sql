@@ -501,7 +501,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_9166388e(bigint[], bigint[], jsonb[], text[], text, timestamptz)
+CREATE FUNCTION pgjobs_plan_complete_jobs_1295429f(bigint[], bigint[], jsonb[], text[], text, bigint[], timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -525,10 +525,37 @@ RETURN QUERY WITH finished AS (
     AND jobs_active.fence_token = given.fence_token
     AND jobs_active.locked_by = $5::text
     AND jobs_active.status = 'running'
-        AND (NOT jobs_active.cancel_requested OR ((jobs_active.meta ? 'celery') OR (SELECT job_cursors.cursor -> '$receipt' FROM job_cursors WHERE job_cursors.job_id = jobs_active.id) IS NOT NULL))
+        AND (
+            NOT jobs_active.cancel_requested
+            OR ((jobs_active.meta ? 'celery') OR (SELECT job_cursors.cursor -> '$receipt' FROM job_cursors WHERE job_cursors.job_id = jobs_active.id) IS NOT NULL)
+            OR jobs_active.fence_token = ANY ($6::bigint[]) AND NOT ((jobs_active.meta ? 'former_key') IS TRUE OR (
+                SELECT latest.job_id
+                FROM (
+                    SELECT kept.job_id, kept.taken_at
+                    FROM job_keys AS kept
+                    WHERE kept.tenant_id = jobs_active.tenant_id
+                        AND kept.job_name = jobs_active.job_name
+                        AND kept.idempotency_key = ANY (ARRAY[coalesce(jobs_active.meta ->> 'key_gate', ('key ' || jobs_active.tenant_id || '/'
+                            || substr(encode(sha256(convert_to(jobs_active.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(jobs_active.meta ->> 'shared_key', jobs_active.idempotency_key, jobs_active.meta ->> 'former_key', jobs_active.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))), coalesce(jobs_active.meta ->> 'key_gate', ('key ' || jobs_active.tenant_id || '/'
+                                || substr(encode(sha256(convert_to(jobs_active.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(jobs_active.meta ->> 'shared_key', jobs_active.idempotency_key, jobs_active.meta ->> 'former_key', jobs_active.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' all', coalesce(jobs_active.meta ->> 'key_gate', ('key ' || jobs_active.tenant_id || '/'
+                                    || substr(encode(sha256(convert_to(jobs_active.job_name, 'UTF8') || decode('00', 'hex') || convert_to(coalesce(jobs_active.meta ->> 'shared_key', jobs_active.idempotency_key, jobs_active.meta ->> 'former_key', jobs_active.meta ->> 'expired_key'), 'UTF8')), 'hex'), 1, 32))) || ' ' || jobs_active.id])
+                        AND kept.expires_at > statement_timestamp()
+                    ORDER BY kept.taken_at DESC, kept.job_id = jobs_active.id DESC, kept.job_id DESC
+                    LIMIT 1
+                ) AS latest
+                WHERE latest.job_id <> jobs_active.id
+                    AND CASE
+                        WHEN jobs_active.meta ? 'former_key' THEN true
+                        WHEN coalesce(starts_with(jobs_active.meta ->> 'key_gate', 'debounce '), false) AND jobs_active.generation = 0
+                            THEN (latest.taken_at, latest.job_id) > (coalesce(jobs_active.started_at, jobs_active.created_at), jobs_active.id)
+                                OR latest.job_id > jobs_active.id AND ((SELECT sent.job_id FROM pgjobs_messages AS sent WHERE sent.job_id = jobs_active.id LIMIT 1) IS NOT NULL)
+                        ELSE (latest.taken_at, latest.job_id) > (jobs_active.created_at, jobs_active.id)
+                    END
+            ) IS NOT NULL)
+        )
     RETURNING jobs_active.id, jobs_active.job_name, jobs_active.tenant_id, jobs_active.queue_name, jobs_active.priority, jobs_active.fence_token, jobs_active.attempt, jobs_active.max_attempts, jobs_active.claims, jobs_active.payload, jobs_active.payload_version, jobs_active.meta, jobs_active.group_key, jobs_active.idempotency_key, jobs_active.batch_id, jobs_active.created_at, jobs_active.scheduled_at, jobs_active.expires_at, jobs_active.started_at, jobs_active.generation, jobs_active.locked_by, jobs_active.locked_at,
         'completed' AS status,
-        coalesce($6::timestamptz, clock_timestamp()) AS finished_at,
+        coalesce($7::timestamptz, clock_timestamp()) AS finished_at,
         NULL AS error_class,
         NULL AS error_message,
         NULL AS fingerprint,

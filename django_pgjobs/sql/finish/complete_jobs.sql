@@ -4,11 +4,13 @@
 -- fence_tokens  bigint[]  one per id
 -- results       jsonb[]   the handlers' results; a null or missing element means none
 -- logs          text[]    the captured logs; a null or missing element means none
+-- overriding    bigint[]  the fencing tokens of the successes that override a cancellation; null for none
 -- worker_id     text
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Only the owner of a running attempt can move its job. If cancellation was requested in the meantime,
--- the job is left to end_attempts, unless it is too late for that.
+-- the job is left to end_attempts, unless it is too late for that. A superseded job never overrides its
+-- cancellation, because its dependents are to wait for its successor.
 --
 -- Returns `id`, `status` (completed) and `batch_id` (null if it cannot have dependents)
 -- of each job that was moved. For the others, see resolve_attempts.
@@ -30,7 +32,11 @@ WITH finished AS (
         ORDER BY unordered.id
     ) AS given
     WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
-        AND (NOT jobs_active.cancel_requested OR @is_success_irrevocable(jobs_active))
+        AND (
+            NOT jobs_active.cancel_requested
+            OR @is_success_irrevocable(jobs_active)
+            OR jobs_active.fence_token = ANY (%(overriding)s::bigint[]) AND NOT @is_superseded(jobs_active)
+        )
     RETURNING @kept_columns(jobs_active),
         'completed' AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,

@@ -86,7 +86,7 @@ class EndedParent:
         id: the job's id.
         name: the job's name.
         status: completed, dead or cancelled.
-        result: the value that its handler returned.
+        result: the value that its handler returned. It raises as ``EnqueuedJob.result`` does.
         error: the error message, if it did not succeed.
     """
 

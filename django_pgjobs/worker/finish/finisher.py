@@ -332,7 +332,7 @@ class Finisher(ServiceThread):
         )
         if isinstance(outcome, Success) and outcome.result not in {None, _REJECTED_RESULT}:
             # The success can still be recorded without its result.
-            return [[(attempt, Success(*attempt.key, _REJECTED_RESULT))]]
+            return [[(attempt, replace(outcome, result=_REJECTED_RESULT, log=None))]]
         if isinstance(outcome, Ending) and outcome.error_message not in {None, _REJECTED_ERROR}:
             attempt.outcome = replace(
                 outcome, error_message=_REJECTED_ERROR, traceback=None, log=None

@@ -135,7 +135,7 @@ class PoolGroup:
         if attempt.context._stop_reason is StopReason.FORCE_STOP:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_aside(self._force_stop, attempt)
-        elif all(one.context.is_cancelled for one in attempt.chunk):
+        elif all(one.context._stop_reason for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.together[0])
             if attempt.is_lost and attempt.pool != PROCESSES:
                 self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))

@@ -21,8 +21,9 @@ from ... import signals
 from ...conf import get_settings
 from ...definitions.arguments.payloads import encode_result, encode_unkept
 from ...definitions.attempts.chunks import ChunkedJob, Completion
-from ...definitions.attempts.context import StopReason, captured_log
+from ...definitions.attempts.context import StopReason, captured_log, has_seen_stop
 from ...definitions.attempts.errors import message_of
+from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.pools import PROCESSES
 from ...outcomes import Retry
 from ...states import FAILURES, Outcome
@@ -105,6 +106,7 @@ def success(attempt: Attempt, result: Any) -> Success:
     """Return the outcome of an attempt whose handler returned ``result``. Never raises."""
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
+    outcome.overrides_cancellation = has_exact_outcomes() and _has_done_all(attempt)
     try:
         if result is not None:
             text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
@@ -117,6 +119,12 @@ def success(attempt: Attempt, result: Any) -> Success:
     if (captured := captured_log(attempt.context)) is not None:
         outcome.log = captured.text(has_failed=False)
     return outcome
+
+
+def _has_done_all(attempt: Attempt) -> bool:
+    """Return whether a handler that returned had no reason to stop early, and can't be undone."""
+    is_atomic = attempt.definition is not None and attempt.definition.atomic
+    return not (is_atomic or has_seen_stop(attempt.context) or attempt.running._is_cut_short)
 
 
 def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
@@ -165,11 +173,13 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
     context, definition, outcome = attempt.context, attempt.definition, decided.outcome
     reason, has_attempts = context._stop_reason, context.attempt < context.max_attempts
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
+    stands = isinstance(decided, Success) and decided.overrides_cancellation
+    is_irrevocable = stands or (outcome is Outcome.COMPLETED and is_committed)
     if reason is StopReason.LEASE_LOST:
         return Outcome.LOST, has_attempts
     if reason is StopReason.FORCE_STOP or outcome is Outcome.CANCELLED:
         return Outcome.CANCELLED, False
-    if reason is StopReason.CANCELLED and not (outcome is Outcome.COMPLETED and is_committed):
+    if reason is StopReason.CANCELLED and not is_irrevocable:
         return Outcome.CANCELLED, False
     if not isinstance(decided, Ending) or decided.has_started is False:
         return outcome, outcome is not Outcome.COMPLETED

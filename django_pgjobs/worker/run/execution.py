@@ -39,6 +39,7 @@ from ...definitions.attempts.context import (
 from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
+from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
@@ -51,6 +52,7 @@ from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Alarm, Deadline, DeadlineWatch
 from .endings import classify, for_newer_code
 from .ends import asend_signals, decide, decide_own, end, send_signals, success
+from .exits import is_success, track_rollbacks
 from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
@@ -80,6 +82,8 @@ class _Driver:
 
     def __post_init__(self) -> None:
         track_programs()
+        if has_exact_outcomes():
+            track_rollbacks()
 
     def _take(self, chunk: Chunk) -> JobDefinition | None:
         """Return the definition to run, or requeue the jobs and return None."""
@@ -150,10 +154,10 @@ class Execution(_Driver):
             try:
                 ready = self._prepare(definition, chunk)
                 if definition.atomic:
-                    call_handler = partial(self._call, definition, ready, timeout)
+                    call_handler = partial(self._result_of, definition, ready, timeout)
                     decide(first, run_atomically(first, call_handler))
                 elif ready:
-                    result = self._call(definition, ready, timeout)
+                    result = self._result_of(definition, ready, timeout)
             except BaseException as error:
                 # This includes SystemExit and CancelledError. They would kill the pool's thread,
                 # and the worker would keep renewing the job's lease forever.
@@ -173,6 +177,16 @@ class Execution(_Driver):
             for attempt in ready:
                 send(signals.job_started, definition, context=attempt.context)
         return ready
+
+    def _result_of(
+        self, definition: JobDefinition, ready: Chunk, timeout: timedelta | None
+    ) -> Any:
+        try:
+            return self._call(definition, ready, timeout)
+        except SystemExit as error:
+            if not is_success(ready, error):
+                raise
+            return None
 
     def _call(self, definition: JobDefinition, ready: Chunk, timeout: timedelta | None) -> Any:
         begin(ready)
@@ -254,10 +268,17 @@ class AsyncExecution(_Driver):
                 await asend(signals.job_started, definition, context=attempt.context)
         return ready
 
-    def _call(self, definition: JobDefinition, ready: Chunk) -> Any:
+    async def _call(self, definition: JobDefinition, ready: Chunk) -> Any:
         begin(ready)
         context = ready[0].context
-        return acall(definition, context) if self.chain is None else self.chain(context)
+        try:
+            return await (
+                acall(definition, context) if self.chain is None else self.chain(context)
+            )
+        except SystemExit as error:
+            if not is_success(ready, error):
+                raise
+            return None
 
     async def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         if chunk[0].is_cut_short:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from tests.combinations.plan import DEBOUNCE
+from tests.suite_settings import base_settings
 
 
 def committed_job_finishes(history):
@@ -140,10 +141,25 @@ def expired_job_never_starts(history):
 
 
 def started_job_does_not_expire(history):
-    """expires applies only until the job has started once."""
+    """expires applies only until the job has started once, except to retries that the settings
+    forbid."""
     for life in _cancelled_by_the_package(history):
-        if life.runs and _may_expire(history, life) and not life.is_superseded:
+        is_expired = life.runs and _may_expire(history, life) and not life.is_superseded
+        if is_expired and not _retry_expires(history, life):
             yield (life,)
+
+
+def _retry_expires(history, life):
+    run = life.runs[-1]
+    if base_settings().get("RETRY_AFTER_EXPIRY", True) or history.events("stepped", job=run.job):
+        return False
+    # After a snooze, a worker may have lost the job before its handler noted anything.
+    is_unsure = any(one.outcome in {"lost", "released"} for one in life.attempts)
+    return (
+        run.ending != "snooze"
+        or is_unsure
+        or history.events("exhausted", job=run.job, claim=run.claim)
+    )
 
 
 def job_is_cancelled_only_for_a_reason(history):
@@ -166,11 +182,23 @@ def job_is_cancelled_only_for_a_reason(history):
 
 def cancellation_is_final(history):
     """A job that does not run is cancelled at once. However the attempt of a running one ends, the
-    job is cancelled, and it is never retried."""
+    job is cancelled, and it is never retried. With exact outcomes, finished work stands."""
     for life in history.lives:
         for cancel in life.cancels:
-            if life.status != "cancelled" or any(run.claimed > cancel.at for run in life.runs):
+            is_right = life.status == "cancelled" or (
+                cancel.was_running and _finished_unaware(history, life)
+            )
+            if not is_right or any(run.claimed > cancel.at for run in life.runs):
                 yield (life,)
+
+
+def _finished_unaware(history, life):
+    return (
+        base_settings().get("EXACT_OUTCOMES")
+        and life.status == "completed"
+        and life.creator.kind.mode != "atomic"
+        and not history.events("told", job=life.job, claim=life.runs[-1].claim)
+    )
 
 
 def one_hook_for_each_unsuccessful_end(history):

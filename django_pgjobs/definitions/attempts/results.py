@@ -1,0 +1,86 @@
+"""Read the results of finished jobs, including those that could not be stored."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from ...conf import get_connection, get_settings
+from ...exceptions import ResultNotStored
+from ...store.execute import JobId
+from ...store.gates.dependencies import EndedParent, read_parents
+from ..arguments.payloads import decode_stored, unkept_reason
+
+
+def has_exact_outcomes() -> bool:
+    """Return whether the project has opted in to ``PGJOBS["EXACT_OUTCOMES"]``."""
+    return get_settings().exact_outcomes
+
+
+def missing_reason(stored: Any) -> str | None:
+    """Return why reading a result, given as parsed JSON, must raise. None if it must not."""
+    return unkept_reason(stored) if has_exact_outcomes() else None
+
+
+def check_stored(job_id: int, reason: str | None) -> None:
+    """Raise ResultNotStored if there is a ``missing_reason``."""
+    if reason is not None:
+        raise ResultNotStored(
+            f"Job {job_id} is completed, but its result was not stored: {reason}"
+        )
+
+
+class _ParentWithoutResult(EndedParent):
+    """Raises only when its result is read, so that a job that needs just the status can run."""
+
+    _arguments: tuple[JobId, str, str]
+
+    def __init__(self, job_id: JobId, name: str, reason: str) -> None:
+        fields = {"id": job_id, "name": name, "status": "completed", "error": None}
+        for field, value in {**fields, "_arguments": (job_id, name, reason)}.items():
+            object.__setattr__(self, field, value)
+
+    @property
+    def result(self) -> Any:
+        check_stored(self.id, self._arguments[-1])
+
+    # The inherited versions of these methods would read the result.
+
+    def __repr__(self) -> str:
+        return f"<EndedParent {self.id} {self.name}: completed, result not stored>"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _ParentWithoutResult) and self._arguments == other._arguments
+
+    def __hash__(self) -> int:
+        return hash(self._arguments)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), self._arguments
+
+
+def decode_parent(
+    job_id: JobId, name: str, status: str, stored: Any, error: str | None
+) -> EndedParent:
+    """Return a job's outcome for a job that waited for it. ``stored`` is parsed JSON."""
+    if (reason := missing_reason(stored)) is not None:
+        return _ParentWithoutResult(job_id, name, reason)
+    return EndedParent(job_id, name, status, decode_stored(stored), error)
+
+
+def parents_of(job_id: int) -> list[EndedParent]:
+    """Return the outcomes of the jobs that this job waited for, ordered by id.
+
+    Raises:
+        LookupError: one of them is no longer in the history.
+    """
+    parents = []
+    for row in read_parents(get_connection(), job_id):
+        if row.status is None:
+            raise LookupError(
+                f"Job {job_id} depends on job {row.id}, which is no longer in the history: "
+                "it was redriven, or its row was deleted."
+            )
+        stored = json.loads(row.result or "null")
+        parents.append(decode_parent(row.id, row.name, row.status, stored, row.error))
+    return parents
