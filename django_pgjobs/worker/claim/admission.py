@@ -22,6 +22,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ... import signals
 from ...definitions.declarations import list_declarations, settle_attempts
 from ...definitions.registry import Registry
 from ...gate_names import BREAKER, GROUP, SUPERSEDED
@@ -31,6 +32,7 @@ from ...store.children import check_children
 from ...store.claim import ClaimedJob
 from ...store.declarations import store_declarations
 from ...store.execute import JobId, WorkerId
+from ...store.expiry import expire_retries, find_late_retries
 from ...store.gates.admission import (
     GATE_LOCK_TIMEOUT,
     Entry,
@@ -153,6 +155,7 @@ class Admission:
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency."""
         jobs = self._without_late_children(connection, jobs)
+        jobs = self._without_late_retries(connection, jobs)
         refusals = self._ask(connection, jobs)
         if self._reach:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
@@ -179,6 +182,19 @@ class Admission:
         refusals = {job_id: Refusal(job_id, None) for job_id in late}
         self._block_jobs(connection, [children[job_id] for job_id in late], refusals)
         cancel_late_children(connection, late)
+        return [job for job in jobs if job.id not in late]
+
+    def _without_late_retries(
+        self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
+    ) -> list[ClaimedJob]:
+        """Cancel the retries that have expired since maintenance looked. Return the rest."""
+        repeats = {job.id: job for job in jobs if job.claims > 1}
+        if not (late := find_late_retries(connection, repeats)):
+            return jobs
+        refusals = {job_id: Refusal(job_id, None) for job_id in late}
+        self._block_jobs(connection, [repeats[job_id] for job_id in late], refusals)
+        if expired := expire_retries(connection, limit=len(late)):
+            signals.jobs_cancelled.send_robust(None, job_ids=expired, reason="expired")
         return [job for job in jobs if job.id not in late]
 
     def _surplus(
