@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import inspect
+import logging
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from datetime import datetime, timedelta, tzinfo
+from traceback import walk_stack
 from typing import (
     Any,
     Concatenate,
@@ -16,6 +20,8 @@ from typing import (
     TypeVar,
     overload,
 )
+
+from django.apps import apps
 
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext
@@ -32,6 +38,8 @@ from .jobs import ContextJob, Job
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+logger = logging.getLogger("django_pgjobs")
 
 #: Settings aren't read at import time. ``migrate`` checks the real size limit.
 _ANY_SIZE: Final = 2**31
@@ -207,7 +215,8 @@ def schedule(
 ) -> None:
     """Declare a schedule for a job, next to ``@job`` declarations. A job may have several.
 
-    ``manage.py migrate`` writes it to the database.
+    ``manage.py migrate`` writes it to the database. At run time, as in a view, this stores nothing
+    and logs a warning: call ``operations.put_schedule()`` there.
 
     Args:
         job: a function decorated with ``@job``.
@@ -225,6 +234,25 @@ def schedule(
     if not isinstance(job, Job):
         raise InvalidSchedule(f"schedule() takes a function decorated with @job, not {job!r}.")
     declare_schedule(job.definition, name=name, arguments=arguments, cron=cron, **options)
+    if apps.ready and not _is_importing():
+        logger.warning(
+            "schedule() was called at run time, so the schedule %r is not stored and won't fire. "
+            "Call django_pgjobs.operations.put_schedule(), or declare it in a jobs module.",
+            name or job.name,
+        )
+
+
+def _is_importing() -> bool:
+    """Return whether a module's top-level code is running, other than a script's or a shell's."""
+    scopes = [
+        frame.f_globals
+        for frame, _line in walk_stack(inspect.currentframe())
+        if frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__") != "__main__"
+    ]
+    return any(
+        scope is getattr(sys.modules.get(scope.get("__name__", "")), "__dict__", None)
+        for scope in scopes
+    )
 
 
 def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:
