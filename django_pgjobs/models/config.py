@@ -6,6 +6,7 @@ from django.db import models
 from django.utils.translation import gettext_lazy as _
 
 from ..fields import IntervalField
+from .maintained import MaintainedModel
 from .manager import AliasManager
 
 
@@ -79,7 +80,7 @@ class TenantConfig(models.Model):
         return str(self.tenant_id)
 
 
-class Quota(models.Model):
+class Quota(MaintainedModel):
     """A cap on the enqueue rate or the number of waiting jobs. Enqueues above it are rejected.
 
     It applies to a tenant, a queue, or a tenant in a queue, and only if ``PGJOBS["QUOTAS"]`` is

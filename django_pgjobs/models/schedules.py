@@ -10,14 +10,15 @@ from django.utils.translation import gettext_lazy as _
 
 from ..fields import IntervalField
 from ..schedule_policies import CatchUp, Overlap
+from .maintained import MaintainedModel
 from .manager import AliasManager
 
 
-class CronSchedule(models.Model):
+class CronSchedule(MaintainedModel):
     """A schedule, which enqueues its job whenever a cron expression is due.
 
-    To change one from code, use the schedule operations rather than ``save()``. They prevent
-    scheduled times from before the change from firing.
+    After any change to its times, it fires only from then on. Unlike ``save()`` and ``update()``,
+    ``put_schedule()`` also validates the change, encrypts the arguments and writes the audit log.
     """
 
     id = models.BigAutoField(_("id"), primary_key=True)

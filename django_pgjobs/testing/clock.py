@@ -216,11 +216,11 @@ def find_schedules(schedule: JobRequest[...] | str) -> list[int]:
 
 @contextmanager
 def _alone(rows: QuerySet[CronSchedule]) -> Iterator[None]:
-    """Temporarily disable all other schedules."""
-    others = CronSchedule.objects.filter(enabled=True).exclude(pk__in=rows)
+    """Temporarily remove all other schedules. The end of a pause would restart them."""
+    others = CronSchedule.objects.filter(removed_at=None).exclude(pk__in=rows)
     ids = list(others.values_list("pk", flat=True))
-    others.update(enabled=False)
+    others.update(removed_at=datetime.now(UTC))
     try:
         yield
     finally:
-        CronSchedule.objects.filter(pk__in=ids).update(enabled=True)
+        CronSchedule.objects.filter(pk__in=ids).update(removed_at=None)

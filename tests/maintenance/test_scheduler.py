@@ -197,7 +197,7 @@ class TestOnce:
         hourly(catch_up="catch_up")
         at(5 * HOUR)
         at(2 * HOUR)
-        CronSchedule.objects.update(next_run_at=None)
+        CronSchedule.objects.update(next_run_at=MIDNIGHT - HOUR)
         at(2 * HOUR)
 
         at(6 * HOUR)
@@ -412,7 +412,8 @@ def test_a_schedule_that_could_not_run_for_a_while_catches_up(at):
     """A process that lacks time zone data must not stop the schedule for good."""
     bad = hourly(timezone="Mars/Olympus", catch_up="catch_up")
     at(HOUR)
-    CronSchedule.objects.update(timezone="UTC")
+    # This stands for new time zone data. Without active_since, it would count as an edit.
+    CronSchedule.objects.update(timezone="UTC", active_since=MIDNIGHT)
 
     assert at(HOUR + 9 * MINUTE).touched == []
     at(2 * HOUR)

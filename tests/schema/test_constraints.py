@@ -75,7 +75,6 @@ VIOLATIONS = [
         "UPDATE tenant_config SET max_enqueue_per_minute = -1",
     ),
     ("queue_config_target", "UPDATE queue_config SET target = interval '0'"),
-    ("queue_config_paused", "UPDATE queue_config SET paused = true"),
     ("queue_config_paused", "UPDATE queue_config SET paused_at = now()"),
     (
         "tenant_config_max_concurrent_jobs",

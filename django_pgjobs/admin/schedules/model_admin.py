@@ -155,10 +155,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     # Saving
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        """Save the schedule, and restart it if its timing has changed."""
-        if change and views.schedules.TIMING & set(form.changed_data):
-            for name, value in views.schedules.restart().items():
-                setattr(obj, name, value)
+        """Save the schedule, and warn of likely mistakes."""
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
@@ -167,8 +164,6 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def written_fields(self, form: Any) -> list[str]:
         fields = super().written_fields(form)
-        if views.schedules.TIMING & set(fields):
-            fields += views.schedules.restart()
         if {"payload", "job_name", "tenant_id"} & set(fields):
             fields += ["payload", "payload_version"]
         return fields

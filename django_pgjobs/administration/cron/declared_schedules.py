@@ -23,9 +23,13 @@ from ...models import CronSchedule
 from ...store.connections.hidden_values import bound_on_server
 from ...store.shards.ids import list_held_tenants
 from ..all_shards import on_all_shards
-from .schedule_columns import changed_columns, encrypted_columns, find_schedule, shard_of_schedule
-
-_TIMING = frozenset({"cron_expression", "timezone"})
+from .schedule_columns import (
+    changed_columns,
+    columns_to_update,
+    encrypted_columns,
+    find_schedule,
+    shard_of_schedule,
+)
 
 
 @dataclass(slots=True)
@@ -192,12 +196,9 @@ class _Synchronization:
         is_restored = row.removed_at is not None
         if not changed and not is_restored:
             return
-        values: dict[str, Any] = {
-            **encrypted_columns(columns, row.tenant_id),
-            "removed_at": None,
-            "next_run_at": None,
-        }
-        if is_restored or changed & _TIMING:
+        written = encrypted_columns(columns, row.tenant_id)
+        values = {**columns_to_update(written, changed), "removed_at": None}
+        if is_restored:
             values |= {"active_since": Now(), "queued_slot_at": None, "problem": ""}
         if self._writes:
             self._rows.filter(pk=row.pk).update(**values)

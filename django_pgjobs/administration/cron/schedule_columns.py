@@ -65,6 +65,15 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     return changed if is_stored_alike else changed | {"payload"}
 
 
+def columns_to_update(written: Mapping[str, Any], changed: set[str]) -> dict[str, Any]:
+    """Return the values of an edit, after which maintenance checks the schedule at once.
+
+    The table's trigger would take another spelling of the same times for a change, and restart it.
+    """
+    kept = {"cron_expression"} - changed
+    return {name: written[name] for name in written if name not in kept} | {"next_run_at": None}
+
+
 def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
     """Return the shard that a schedule belongs on, which is the shard of its jobs."""
     definition = registry.find(job_name)

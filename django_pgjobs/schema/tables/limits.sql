@@ -109,6 +109,10 @@ CREATE TABLE breakers (
     CONSTRAINT breakers_retry_at CHECK (retry_at IS NULL OR state <> 'closed')
 );
 
+CREATE TRIGGER breakers_edited BEFORE UPDATE OF state ON breakers
+    FOR EACH ROW WHEN (NEW.changed_at <= OLD.changed_at AND (NEW.state = 'closed') <> (NEW.opened_at IS NULL))
+    EXECUTE FUNCTION pgjobs_breaker_edited();
+
 -- Claims read it. Normally empty.
 CREATE INDEX breakers_open ON breakers (name) WHERE state <> 'closed' AND keyed_by IS NULL;
 

@@ -26,6 +26,10 @@ CREATE TABLE queue_config (
     )
 );
 
+CREATE TRIGGER queue_config_edited BEFORE INSERT OR UPDATE OF paused ON queue_config
+    FOR EACH ROW WHEN (NEW.paused = (NEW.paused_at IS NULL))
+    EXECUTE FUNCTION pgjobs_queue_edited();
+
 -- The job names that are paused.
 --
 -- Written by operators and maintenance. A row exists only during the pause, because every claim reads the whole table.
@@ -102,6 +106,10 @@ CREATE TABLE enqueue_quotas (
 ) WITH (fillfactor = 70);
 
 CREATE INDEX enqueue_quotas_tenant ON enqueue_quotas (tenant_id);
+
+CREATE TRIGGER enqueue_quotas_edited BEFORE UPDATE ON enqueue_quotas
+    FOR EACH ROW WHEN (NEW.tenant_id IS DISTINCT FROM OLD.tenant_id OR NEW.queue_name <> OLD.queue_name)
+    EXECUTE FUNCTION pgjobs_quota_edited();
 
 -- Enqueues in the last minute, where a quota applies.
 --

@@ -71,6 +71,11 @@ CREATE INDEX cron_schedules_due ON cron_schedules (next_run_at)
 CREATE INDEX cron_schedules_queued ON cron_schedules (last_job_id)
     WHERE queued_slot_at IS NOT NULL;
 
+-- A writer that sets active_since, such as loaddata, decides for itself which times fire.
+CREATE TRIGGER cron_schedules_edited BEFORE UPDATE ON cron_schedules
+    FOR EACH ROW WHEN (NEW.active_since = OLD.active_since)
+    EXECUTE FUNCTION pgjobs_schedule_edited();
+
 -- What happened at each scheduled time.
 --
 -- Maintenance writes the rows, and deletes them after `PGJOBS["HISTORY_RETENTION"]`. The guarantee that a scheduled

@@ -1,4 +1,4 @@
-"""Runs ``sql/0024_plans.up.sql``."""
+"""Runs ``sql/0024_edit_triggers.up.sql``."""
 
 from __future__ import annotations
 
@@ -10,4 +10,4 @@ from ._sql import RunNamedSQL
 class Migration(migrations.Migration):
     dependencies = [("django_pgjobs", "0023_declarations")]
 
-    operations = [RunNamedSQL("0024_plans", state_operations=[])]
+    operations = [RunNamedSQL("0024_edit_triggers", state_operations=[])]

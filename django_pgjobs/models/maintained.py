@@ -1,0 +1,54 @@
+"""The base of the models whose rows are written both by a project and by maintenance."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Self
+
+from django.db import models, router, transaction
+
+
+class MaintainedModel(models.Model):
+    """A model whose ``save()`` doesn't undo what maintenance has written since the row was read.
+
+    Maintenance writes the fields that aren't editable. One that the caller has changed is saved.
+    """
+
+    #: The values of those fields when they were last read or saved.
+    _as_read: tuple[tuple[str, Any], ...] = ()
+
+    class Meta:
+        abstract = True
+
+    def save(self, *args: Any, **kwargs: Any) -> None:
+        using = kwargs.get("using") or router.db_for_write(type(self), instance=self)
+        untouched = [name for name, value in self._as_read if vars(self).get(name) == value]
+        with transaction.atomic(using=using):
+            if self.pk is None:
+                # A copy starts without the original's past.
+                blank = type(self)()
+                vars(self).update({name: vars(blank)[name] for name in untouched})
+            elif untouched:
+                row = self._meta.base_manager.using(using).filter(pk=self.pk)
+                vars(self).update(row.select_for_update().values(*untouched).first() or {})
+            super().save(*args, **kwargs)
+        saved = kwargs.get("update_fields")
+        self._remember(None if saved is None else [*saved, *untouched])
+
+    @classmethod
+    def from_db(cls, *args: Any, **kwargs: Any) -> Self:
+        row = super().from_db(*args, **kwargs)
+        row._remember()
+        return row
+
+    def refresh_from_db(
+        self, using: str | None = None, fields: Any = None, from_queryset: Any = None
+    ) -> None:
+        super().refresh_from_db(using, fields, from_queryset)
+        self._remember(fields)
+
+    def _remember(self, names: Iterable[str] | None = None) -> None:
+        own = {field.name for field in self._meta.fields if not field.editable} & vars(self).keys()
+        read = own if names is None else own.intersection(names)
+        values = dict(self._as_read) | {name: vars(self)[name] for name in read}
+        self._as_read = tuple(values.items())

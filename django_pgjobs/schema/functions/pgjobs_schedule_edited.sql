@@ -1,0 +1,15 @@
+-- Trigger: restarts a schedule whose timing changes, so that it fires at its new times and at no earlier one.
+CREATE FUNCTION pgjobs_schedule_edited() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF (NEW.cron_expression, NEW.timezone, NEW.enabled) <> (OLD.cron_expression, OLD.timezone, OLD.enabled) THEN
+        NEW.active_since := statement_timestamp();
+        NEW.next_run_at := NULL;
+        NEW.queued_slot_at := NULL;
+        NEW.problem := '';
+    ELSIF NEW.next_run_at IS NULL AND OLD.next_run_at IS NOT NULL THEN
+        -- The writer asks for a check now. Null would mean that one has been due since active_since.
+        NEW.next_run_at := least(OLD.next_run_at, statement_timestamp());
+    END IF;
+    RETURN NEW;
+END
+$$;
