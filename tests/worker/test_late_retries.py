@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext, LimitExhausted, Snooze
+from django_pgjobs.administration.operations.forecasts import was_interrupted
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import StorageUnavailable
@@ -72,6 +73,7 @@ def test_a_retry_after_a_crash_expires_and_can_be_redriven():
 
     assert run_jobs() == []
     assert_expired(job)
+    assert was_interrupted(CompletedJob.objects.get())
     job.redrive()
     assert len(run_jobs()) == 1
 

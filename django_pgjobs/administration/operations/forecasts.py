@@ -167,8 +167,8 @@ def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
 def was_interrupted(job: CompletedJob) -> bool:
     """Return whether a job's handler was cut short, perhaps after it had done its work."""
     if job.fingerprint == EXPIRED:
-        # A Celery task is claimed before it turns out to have expired.
-        return False
+        # A Celery task is claimed before it turns out to have expired, so go by the error alone.
+        return job.error_class in INTERRUPTIONS
     # A redrive clears started_at, but not the claims.
     has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
     return job.error_class in INTERRUPTIONS or (job.status == JobStatus.CANCELLED and has_run)

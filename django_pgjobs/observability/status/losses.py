@@ -116,8 +116,8 @@ def _advice_on_dismissal() -> str:
 
 def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
     text = ngettext(
-        "%(jobs)s %(name)s job in queue '%(queue)s' expired without running.",
-        "%(jobs)s %(name)s jobs in queue '%(queue)s' expired without running.",
+        "%(jobs)s %(name)s job in queue '%(queue)s' expired while waiting to run.",
+        "%(jobs)s %(name)s jobs in queue '%(queue)s' expired while waiting to run.",
         jobs.jobs,
     )
     count = counted(jobs.jobs, has_more=jobs.has_more)

@@ -21,7 +21,7 @@ finished AS (
     RETURNING @kept_columns(jobs_active),
         'cancelled' AS status,
         clock_timestamp() AS finished_at,
-        NULL AS error_class,
+        (SELECT latest.error_class FROM @last_ending(jobs_active) AS latest) AS error_class,
         concat(
             'Expired: not retried by ' || jobs_active.expires_at::text || '.',
             (
