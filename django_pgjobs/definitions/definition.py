@@ -164,6 +164,11 @@ class JobDefinition:
         return get_settings().default_timeout if self._takes_default_timeout else self.timeout
 
     @property
+    def progress_extends_timeout(self) -> bool:
+        """Whether ``effective_timeout`` counts from the job's latest progress."""
+        return self._takes_default_timeout and get_settings().progress_extends_timeout
+
+    @property
     def runs_at_most_once(self) -> bool:
         """Whether this is a Celery task that is acknowledged early. Kept for compatibility."""
         return self.is_foreign and self.max_attempts == 1

@@ -88,7 +88,7 @@ def runtime_of(job: JobDefinition, attempts: int) -> int:
     """Return the minutes that a run may take with its retries. Without a timeout, it has a day."""
     backoff = job.backoff.cap if isinstance(job.backoff, Backoff) else job.backoff
     delay = backoff if isinstance(backoff, timedelta) else get_settings().backoff_cap
-    timeout = job.effective_timeout
+    timeout = None if job.progress_extends_timeout else job.effective_timeout
     work = attempts * ((timeout + _MARGIN) / _MINUTE) if timeout else timedelta(days=1) / _MINUTE
     return ceil(min(work + (attempts - 1) * (delay / _MINUTE), _LONGEST_RUN / _MINUTE))
 

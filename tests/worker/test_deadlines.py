@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import threading
 import weakref
+from contextlib import contextmanager
 from functools import partial
 from time import monotonic
 
@@ -88,16 +89,20 @@ def test_a_deadline_that_passes_after_the_block_raises_nothing(watch):
     assert not deadline.has_passed
 
 
-def test_a_deadline_that_passes_at_the_last_moment_raises_inside_the_block(watch):
-    raised_inside = False
-    try:
-        with Deadline(watch, 60.0) as deadline:
-            deadline.expire()
-    except JobTimeout:
-        raised_inside = True
+def test_a_timeout_that_is_on_its_way_when_the_block_ends_is_dropped(watch):
+    has_ended, was_sent = threading.Event(), threading.Event()
 
-    spin(1000)
-    assert raised_inside or deadline.has_passed
+    @contextmanager
+    def after_the_block(thread_id):
+        has_ended.wait(60)
+        yield
+        was_sent.set()
+
+    with Deadline(watch, 60.0, around=after_the_block) as deadline:
+        deadline.expire()
+    has_ended.set()
+
+    assert was_sent.wait(60)
 
 
 def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
@@ -115,7 +120,7 @@ def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
     assert sum(reference() is not None for reference in kept) <= 101
 
 
-def test_a_deadline_survives_the_rebuild_of_the_heap(watch):
+def test_a_deadline_passes_among_many_others(watch):
     def drop_many_and_spin():
         for _ in range(3_000):
             watch.drop(ended := Deadline(watch, 3600.0))

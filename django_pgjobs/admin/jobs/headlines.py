@@ -171,6 +171,7 @@ def _timeout(job: ActiveJob) -> list[str]:
     if (
         definition is None
         or (timeout := definition.effective_timeout) is None
+        or definition.progress_extends_timeout
         or job.locked_at is None
     ):
         return []

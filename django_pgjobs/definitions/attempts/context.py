@@ -30,7 +30,7 @@ from .output import START, Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress, text_of
 from .results import parents_of
-from .timeouts import uninterruptible
+from .timeouts import NO_OVERTIME, Overtime, uninterruptible
 from .uids import uid_of
 
 
@@ -88,6 +88,7 @@ class JobContext(BaseJobContext):
     _deadline: float | None = None
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
+    _overtime: Overtime = field(default=NO_OVERTIME, repr=False, compare=False)
     _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
@@ -134,7 +135,8 @@ class JobContext(BaseJobContext):
         """
         if self._progress is None:
             self._progress = Progress()
-        self._progress.update(current, total, message)
+        if self._progress.update(current, total, message):
+            self._overtime.note_progress()
 
     def write(self, text: str) -> None:
         """Append text to the job's live output. It never blocks, so async code can call it too.
@@ -146,6 +148,7 @@ class JobContext(BaseJobContext):
             TypeError: The text is not a string.
         """
         text = text if type(text) is str else text_of(text, "Output")
+        self._overtime.note_progress()
         section = START if self._journal is None else self._journal.section
         if section and (output := self._output or open_output(self)):
             output.write(section, text)
@@ -193,6 +196,7 @@ class JobContext(BaseJobContext):
         with on_shard(self.database):
             outlast_outage(self, lambda: move_cursor(self.id, self._fence_token, value))
         self._has_saved_cursor = True
+        self._overtime.note_progress()
 
     async def acursor(self) -> Any:
         """Async version of ``cursor``."""
@@ -251,7 +255,7 @@ class JobContext(BaseJobContext):
         """The time until the job's timeout, negative once it has passed. None if it has none."""
         if self._deadline is None:
             return None
-        return timedelta(seconds=self._deadline - monotonic())
+        return timedelta(seconds=self._deadline + self._overtime.seconds - monotonic())
 
     @property
     def meta(self) -> dict[str, Any]:

@@ -72,8 +72,8 @@ class Progress:
         """Current, total and message. Current is None before the first report."""
         return self._latest
 
-    def update(self, current: float, total: float | None, message: str) -> None:
-        """Record new values.
+    def update(self, current: float, total: float | None, message: str) -> bool:
+        """Record new values, and return whether they differ from the previous ones.
 
         Raises:
             TypeError: a value is of the wrong type.
@@ -84,7 +84,8 @@ class Progress:
         message = message if type(message) is str else text_of(message, "A progress message")
         if current != self._latest[0]:
             self._moved_at = monotonic()
-        self._latest = (current, total, message)
+        previous, self._latest = self._latest, (current, total, message)
+        return previous != self._latest
 
     def encode(self) -> str | None:
         """Return the latest values as JSON text; None before the first report."""

@@ -33,6 +33,34 @@ def interruptible(function: Function) -> Function:
     return function
 
 
-def has_timed_out(context: JobContext) -> bool:
-    """Return whether the handler's time is up, even if it hasn't been interrupted yet."""
-    return context._expires_at is not None and monotonic() >= context._expires_at
+class Overtime:
+    """The time that progress has added to a timeout: see ``PROGRESS_EXTENDS_TIMEOUT``.
+
+    Timers read it when they are due, so progress costs no rescheduling.
+
+    Args:
+        timeout: The seconds that may pass between two signs of progress.
+    """
+
+    __slots__ = ("_started_at", "_timeout", "seconds")
+
+    def __init__(self, timeout: float) -> None:
+        self._timeout = timeout
+        self._started_at = monotonic()
+        self.seconds = 0.0
+
+    def note_progress(self) -> None:
+        """Start the timeout over, unless it has passed."""
+        elapsed = monotonic() - self._started_at
+        if 0 < elapsed - self.seconds < self._timeout:
+            self.seconds = elapsed
+
+
+#: For a timeout that nothing extends.
+NO_OVERTIME: Final = Overtime(0.0)
+
+
+def has_timed_out(context: JobContext, *, since: float = 0.0) -> bool:
+    """Return whether the handler's time has been up for ``since`` seconds, interrupted or not."""
+    at = context._expires_at
+    return at is not None and monotonic() >= at + context._overtime.seconds + since

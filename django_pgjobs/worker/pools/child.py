@@ -54,6 +54,7 @@ from .messages import (
     STOPPING,
     STORED,
     Done,
+    Extended,
     Message,
     ProgressMessage,
     Ready,
@@ -124,6 +125,7 @@ class Child:
         self._attempt: Attempt | None = None
         self._relay = OutputRelay(self._send)
         self._sending = threading.Lock()
+        self._overtime_sent = 0.0
         self._last_stop: dict[int, StopReason] = {}
 
     def start_commands(self) -> None:
@@ -164,10 +166,11 @@ class Child:
             return_connections()
             threads = threading.enumerate()
             execution.run(attempt)
-            faulthandler.cancel_dump_traceback_later()
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
-            self._attempt = None
+            with self._sending:
+                self._attempt, self._overtime_sent = None, 0.0
+            faulthandler.cancel_dump_traceback_later()
             self._relay.send_queued(is_last=True)
             repair_slot(attempt)
             has_leftovers = attempt.is_cut_short and needs_new_process(attempt.context, threads)
@@ -191,12 +194,23 @@ class Child:
             attempt = self._attempt
             message = _progress_of(attempt) if attempt is not None else None
             with self._sending:
-                if (now := self._attempt) and now.context.is_cancelled and now.is_shielded:
+                if (now := self._attempt) and now.context._stop_reason and now.is_shielded:
                     self._jobs.send_bytes(encode(Shielded()))
                 # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
+                if now is not None:
+                    self._report_overtime(now.context)
+
+    def _report_overtime(self, job: JobContext) -> None:
+        """Put off the kill, and the stack dump before it, if progress has extended the timeout."""
+        overtime, left = job._overtime.seconds, job.time_left
+        if overtime > self._overtime_sent and left is not None:
+            self._overtime_sent = overtime
+            if (seconds := (left + get_settings().timeout_grace).total_seconds()) > 0:
+                faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
+                self._jobs.send_bytes(encode(Extended(seconds)))
 
     def _receive(self) -> Any:
         try:

@@ -16,6 +16,7 @@ from ..capacity import Load
 from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain, sync_chain
+from ..watchdog import run_aside
 from .force_stops import ForceStops
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
@@ -57,11 +58,11 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     if ASYNC in loads:
         pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)
 
-    def check_after_grace(attempt: Attempt) -> None:
+    def halt_after_grace(attempt: Attempt) -> None:
         at = monotonic() + needs.settings.timeout_grace.total_seconds()
-        watch.add(at, Alarm(lambda: stuck.check(attempt.pool)))
+        watch.add(at, Alarm(lambda: run_aside(stuck.halt_stopped, attempt)))
 
-    stops = ForceStops(pools, check_after_grace)
+    stops = ForceStops(pools, halt_after_grace)
     return PoolGroup(pools, watch, stops.stop, needs.settings.timeout_grace)
 
 

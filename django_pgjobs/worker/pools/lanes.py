@@ -34,6 +34,7 @@ from ..run.connection_cleanup import (
     needs_cleaning,
     share_connections,
 )
+from ..run.halts import haltable
 from ..run.origins import is_fenced
 from ..run.reporting import errors_logged, log_aside
 from ..run.slots import repair_slot, return_connections
@@ -95,7 +96,7 @@ class Lane(Executor):
             # The lane is closed, or a handler has forked. The call would wait forever.
             return self._spares[pid].submit(function, *args, **kwargs)
         future: Future[Any] = Future()
-        self._calls.put((future, partial(function, *args, **kwargs), _caller.get()))
+        self._calls.put((future, haltable(partial(function, *args, **kwargs)), _caller.get()))
         return future
 
     def replace_if_stuck(self, is_over: Callable[[Attempt], bool]) -> None:
@@ -196,11 +197,11 @@ class ClosingExecutor(ThreadPoolExecutor):
 
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Run ``function`` in a thread."""
-        return super().submit(_call_and_close, function, *args, **kwargs)
+        return super().submit(_call_and_close, haltable(partial(function, *args, **kwargs)))
 
 
-def _call_and_close(function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+def _call_and_close(call: Callable[[], Any]) -> Any:
     try:
-        return function(*args, **kwargs)
+        return call()
     finally:
         close_connections()

@@ -4,7 +4,7 @@
 
     worker   -> process   a ClaimedJob, and after a failure the EndedJob to report
     process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, OutputMessage,
-                          Shielded or Snapshot, and Done; Ready again after a report
+                          Extended, Shielded or Snapshot, and Done; Ready again after a report
 
 A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
 job". End of file on that pipe means that the worker has died.
@@ -84,17 +84,17 @@ class Shielded:
     """The handler of a cancelled job has work to record first. Repeated until it has."""
 
 
-Message = (
-    ClaimedJob
-    | EndedJob
-    | Ready
-    | Shielded
-    | TimeLimits
-    | ProgressMessage
-    | OutputMessage
-    | Snapshot
-    | Done
-)
+@dataclasses.dataclass(frozen=True, slots=True)
+class Extended:
+    """Progress has moved the end of the job's grace period to this many seconds from now."""
+
+    seconds: float
+
+
+#: What a process tells its runner during a job.
+Update = ProgressMessage | OutputMessage | TimeLimits | Extended
+
+Message = ClaimedJob | EndedJob | Ready | Shielded | Update | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
     cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))

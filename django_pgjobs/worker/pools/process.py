@@ -43,11 +43,9 @@ from .messages import (
     STOPPING,
     STORED,
     Done,
-    OutputMessage,
-    ProgressMessage,
     Ready,
     Shielded,
-    TimeLimits,
+    Update,
     decode,
     encode,
 )
@@ -176,7 +174,7 @@ class PoolProcess:
     def run(
         self,
         job: ClaimedJob,
-        on_message: Callable[[ProgressMessage | OutputMessage | TimeLimits], None],
+        on_message: Callable[[Update], None],
     ) -> Done:
         """Send a job to the process and wait for its outcome, passing on what it reports.
 

@@ -24,13 +24,13 @@ from ...states import FAILURES
 from ...store.execute import WorkerId
 from ...store.finish import EndedJob, Ending
 from ..attempts import Attempt, Phase
-from ..run.deadlines import Alarm, DeadlineWatch
+from ..run.deadlines import Alarm, DeadlineWatch, explain_timeout
 from ..run.endings import killed_after_cancel, process_died, released, stopped_at
 from ..run.ends import decide
 from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot
 from ..watchdog import run_aside
-from .messages import Done, OutputMessage, ProgressMessage, TimeLimits
+from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
 from .process import Killed, PoolProcess, ProcessEnded
 
 #: Seconds that a process gets to load the project.
@@ -146,7 +146,7 @@ class ProcessRunner:
             self._attempt, self._is_cancelled = attempt, False
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
-            if attempt.context.is_cancelled or attempt.context.is_stopping or attempt.is_withdrawn:
+            if attempt.context._stop_reason or attempt.context.is_stopping or attempt.is_withdrawn:
                 decide(attempt, released(attempt))
             elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)
@@ -278,14 +278,16 @@ class ProcessRunner:
             self._stored = Future()
             attempt.report = partial(_pass_on, self._stored, report)
 
-    def _note(
-        self, attempt: Attempt, message: ProgressMessage | OutputMessage | TimeLimits
-    ) -> None:
+    def _note(self, attempt: Attempt, message: Update) -> None:
         if isinstance(message, OutputMessage):
             self._store_output(attempt, message)
             return
         if isinstance(message, ProgressMessage):
             attempt.context.progress(message.current, message.total, message.message)
+            return
+        if isinstance(message, Extended):
+            for alarm in self._alarms:
+                self._watch.add(monotonic() + message.seconds + _STACK_DUMP_SECONDS, alarm)
             return
         if message.soft:
             self._alarms.append(self._after(message.soft, lambda: self._signal(attempt)))
@@ -318,6 +320,7 @@ class ProcessRunner:
             return replace(ending, has_started=end.has_begun), error
         if end.killed is Killed.TIMEOUT:
             timeout = JobTimeout(f"The handler kept running after its timeout. {end}")
+            explain_timeout(timeout, attempt.definition)
             return stopped_at(attempt, timeout, end.crash_stack), timeout
         if end.killed is Killed.TIME_LIMIT:
             timeout = JobTimeout(f"The hard time limit was exceeded. {end}")

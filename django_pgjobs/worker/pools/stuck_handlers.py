@@ -1,7 +1,8 @@
 """Abandon handlers that can be neither interrupted nor killed.
 
 A handler is stuck when it keeps running after its timeout and grace period, or blocks the event
-loop. Its attempt is recorded as timed out, and the pool replaces its thread or task.
+loop. Its attempt is recorded as timed out, the pool replaces its thread or task, and its code is
+halted: see run/halts.py.
 """
 
 from __future__ import annotations
@@ -9,15 +10,23 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Protocol
+from time import monotonic, sleep
+from typing import Final, Protocol
 
+from ...definitions.attempts.timeouts import has_timed_out
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
+from ..run.deadlines import explain_timeout
 from ..run.endings import stopped_at
 from ..run.ends import end
+from ..run.halts import halt
 from ..run.leftovers import leftovers_ended
+from ..run.origins import fence
 from ..run.reporting import log
 from ..watchdog import run_aside
+
+#: Seconds that a halted handler gets to return before it counts as stuck.
+_RETURN_WITHIN: Final = 1.0
 
 
 class Unkillable(Protocol):
@@ -54,21 +63,34 @@ class StuckHandlers:
             f"The handler {reason} and was abandoned. It may still be running. The traceback "
             "shows the call that could not be interrupted."
         )
+        if has_timed_out(attempt.running):
+            explain_timeout(error, attempt.definition)
         attempt.running._is_cut_short = True
         with leftovers_ended(attempt.running):
             end(
                 attempt.together, lambda one: stopped_at(one, error, stack), error, is_running=True
             )
-        self.check(attempt.pool)
+            fence(attempt.running, with_tasks=False)
+            halt(attempt.running)
+        run_aside(self._check, pool)
         # Last, because the handler may hold one of logging's locks.
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
         log(logging.ERROR, message, reason, job.id, job.job_name, pool.stuck)
 
-    def check(self, name: str) -> None:
-        """Report a pool if more than half of it is stuck."""
-        pool = self.pools.get(name)
-        if pool is not None and pool.stuck > pool.size // 2:
-            self.on_stuck()
+    def halt_stopped(self, attempt: Attempt) -> None:
+        """Halt a handler that was force stopped a grace period ago. May block briefly."""
+        if (pool := self.pools.get(attempt.pool)) is not None:
+            halt(attempt.running)
+            self._check(pool)
+
+    def _check(self, pool: Unkillable) -> None:
+        """Report a pool if more than half of it stays stuck."""
+        deadline = monotonic() + _RETURN_WITHIN
+        while pool.stuck > pool.size // 2:
+            if monotonic() > deadline:
+                self.on_stuck()
+                return
+            sleep(0.01)
 
     def note_stuck_loop(self, attempt: Attempt | None) -> None:
         """Report an event loop that has died or stays blocked, by ``attempt`` if that is known."""

@@ -2,7 +2,7 @@
 
 The exception arrives at the thread's next safe bytecode (interrupts.py), so a handler that is
 inside a C call sees it only when the call returns. A handler that is still running after the grace
-period is reported as overdue, and pools/stuck_handlers.py abandons it.
+period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
 
 The next bytecode may belong to a destructor, or to a weakref or garbage collector callback. Python
 swallows their exceptions after passing them to ``sys.unraisablehook``, so a hook there detects the
@@ -15,24 +15,26 @@ thread never gets its timeout.
 
 from __future__ import annotations
 
-import heapq
-import itertools
+import math
 import sys
 import threading
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from operator import itemgetter
+from queue import Empty, SimpleQueue
 from typing import Final, Protocol, Self
 
-from ...definitions.attempts.timeouts import monotonic, uninterruptible
+from ...definitions.attempts.timeouts import NO_OVERTIME, Overtime, monotonic, uninterruptible
+from ...definitions.definition import JobDefinition
 from ...exceptions import JobTimeout
 from ..process_changes import once, patch
 from ..watchdog import StallDetector, VitalThread, run_aside
 from .interrupts import Interrupt
 
-#: Rebuild the heap only when it has more stale entries than this.
-_MIN_STALE_ENTRIES: Final = 100
+#: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
+_LONGEST_SLEEP: Final = 1.0
 #: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
 _RAISE_AGAIN_AFTER: Final = 0.02
 
@@ -49,6 +51,9 @@ class Deadline:
         seconds: The time limit, or None for no limit.
         is_wanted: Returns False if the block has noticed the timeout by itself.
         around: Returns a context manager in which to interrupt the thread with this id.
+        overtime: Postpones the limit.
+        afterwards: Callbacks for an ``Alarm``, each with its seconds after the limit. With these,
+            the timer outlasts the block, until ``cancel`` is called.
     """
 
     def __init__(
@@ -58,6 +63,8 @@ class Deadline:
         *,
         is_wanted: Callable[[], bool] = lambda: True,
         around: Callable[[int], AbstractContextManager[object]] = nullcontext,
+        overtime: Overtime = NO_OVERTIME,
+        afterwards: Sequence[tuple[float, Callable[[], object]]] = (),
     ) -> None:
         self._watch = watch
         self._seconds = seconds
@@ -65,27 +72,60 @@ class Deadline:
         self._around = around
         self._lock = threading.Lock()
         self._thread_id: int | None = None
+        self._overtime = overtime
+        self._afterwards = afterwards
+        self._at = math.inf
+        self._is_ticking = False
+        self._alarms: list[Alarm] = []
         self.has_passed = False
+
+    def start(self) -> None:
+        """Start the timer, or start it over. Entering the block does this too."""
+        if self._seconds is None:
+            return
+        self._at = monotonic() + self._seconds
+        if not self._is_ticking:
+            self._is_ticking = True
+            self._set(self._at, self._ring)
+
+    def cancel(self) -> None:
+        """Stop the timer."""
+        with self._lock:
+            self._is_ticking = False
+            while self._alarms:
+                self._watch.drop(self._alarms.pop())
 
     @uninterruptible
     def __enter__(self) -> Self:
-        if self._seconds is not None:
+        with self._lock:
             self._thread_id = threading.get_ident()
-            self._watch.add(monotonic() + self._seconds, self)
+            self.start()
         return self
 
     @uninterruptible
     def __exit__(self, *error: object) -> None:
-        if self._seconds is None:
-            return
         with self._lock:
             self._thread_id = None
         if self.has_passed:
             _interrupted.pop(threading.get_ident(), None)
-        else:
-            # These refer to the job, and the heap keeps a dropped deadline for a while.
-            self._is_wanted, self._around = lambda: False, nullcontext
-        self._watch.drop(self)
+        if not self._afterwards:
+            self.cancel()
+
+    def _set(self, at: float, callback: Callable[[], object]) -> None:
+        self._alarms.append(alarm := Alarm(callback))
+        self._watch.add(at, alarm)
+
+    def _ring(self) -> None:
+        with self._lock:
+            if not self._is_ticking:
+                return
+            if (at := self._at + self._overtime.seconds) > monotonic():
+                self._watch.add(at, self._alarms[-1])
+                return
+            self._is_ticking = False
+            for delay, callback in self._afterwards:
+                self._set(at + delay, callback)
+        self.expire()
 
     def expire(self) -> None:
         """Raise JobTimeout if the block is still running."""
@@ -127,75 +167,83 @@ class Expirable(Protocol):
 
 
 class DeadlineWatch:
-    """A timer thread that expires deadlines. It starts when the first one is added."""
+    """A timer thread that expires deadlines. It starts when the first one is added.
+
+    Nearly every attempt adds a deadline and drops it, so those are single dictionary operations
+    without a lock. The thread looks through all deadlines, which are about one for each slot.
+    """
 
     def __init__(self) -> None:
-        self._changed = threading.Condition()
-        self._heap: list[tuple[float, int, Expirable]] = []
-        self._dropped: set[Expirable] = set()
-        self._numbers = itertools.count(1)
+        self._pending: dict[Expirable, float] = {}
+        self._wakes_at = math.inf
+        self._wake_ups: SimpleQueue[None] = SimpleQueue()
+        self._rounds = 1
         self._is_stopped = False
+        self._starting = threading.Lock()
         self._thread = VitalThread(self._run, name="pgjobs-deadlines")
-        # The number of the deadline that is being expired.
-        self._expiring: int | None = None
 
     def stall_detector(self, limit: timedelta) -> StallDetector:
         """Return a detector of a deadline that stays due for longer than ``limit``."""
         return StallDetector(self._thread, self._progress, limit)
 
     def _progress(self) -> int | None:
-        # Without the lock, which may be what the thread is waiting for.
-        due = (number for at, number, _ in self._heap[:1] if at <= monotonic())
-        return self._expiring or next(due, None)
+        is_asleep = monotonic() < self._wakes_at < math.inf
+        return self._rounds if self._thread.is_alive() and not is_asleep else None
 
     def add(self, at: float, deadline: Expirable) -> None:
-        """Expire ``deadline`` when the monotonic clock reaches ``at``."""
-        with self._changed:
-            heapq.heappush(self._heap, (at, next(self._numbers), deadline))
-            if self._thread.ident is None:
-                _catch_lost_timeouts()
-                self._thread.start()
-            elif self._heap[0][2] is deadline:
-                self._changed.notify()
+        """Expire ``deadline`` when the monotonic clock reaches ``at``, and at no other time."""
+        self._pending[deadline] = at
+        if at < self._wakes_at:
+            self._wake_ups.put(None)
+        if self._thread.ident is None:
+            with self._starting:
+                if self._thread.ident is None:
+                    _catch_lost_timeouts()
+                    self._thread.start()
 
     def drop(self, deadline: Expirable) -> None:
-        """Cancel a deadline that is no longer needed.
-
-        The heap is rebuilt once most of its entries are stale. Until then, an alarm must not keep
-        its job in memory.
-        """
+        """Cancel a deadline that is no longer needed."""
+        self._pending.pop(deadline, None)
         if isinstance(deadline, Alarm):
+            # The thread may be holding a copy, which must not run or keep the job in memory.
             deadline.callback = lambda: None
-        with self._changed:
-            self._dropped.add(deadline)
-            if len(self._dropped) > max(_MIN_STALE_ENTRIES, len(self._heap) // 2):
-                self._heap = [entry for entry in self._heap if entry[2] not in self._dropped]
-                heapq.heapify(self._heap)
-                self._dropped.clear()
 
     def stop(self) -> None:
         """Stop the thread. Pending deadlines never expire."""
-        with self._changed:
-            self._is_stopped = True
-            self._changed.notify()
+        self._is_stopped = True
+        self._wake_ups.put(None)
 
     def _run(self) -> None:
-        while True:
-            with self._changed:
-                while not self._is_stopped and not self._is_due():
-                    wait = self._heap[0][0] - monotonic() if self._heap else None
-                    self._changed.wait(wait)
-                if self._is_stopped:
-                    return
-                _, self._expiring, deadline = heapq.heappop(self._heap)
-                is_dropped = deadline in self._dropped
-                self._dropped.discard(deadline)
-            if not is_dropped:
-                deadline.expire()
-            self._expiring = None
+        while not self._is_stopped:
+            # Until the next time is known, every new deadline must cause another round.
+            self._wakes_at = math.inf
+            self._expire_due()
+            self._wakes_at = min([monotonic() + _LONGEST_SLEEP, *self._pending.copy().values()])
+            self._rounds += 1
+            with suppress(Empty):
+                self._wake_ups.get(timeout=max(self._wakes_at - monotonic(), 0))
+                while True:
+                    self._wake_ups.get_nowait()
 
-    def _is_due(self) -> bool:
-        return bool(self._heap) and self._heap[0][0] <= monotonic()
+    def _expire_due(self) -> None:
+        for deadline, at in sorted(self._pending.copy().items(), key=itemgetter(1)):
+            if at > monotonic():
+                return
+            if self._pending.get(deadline) == at:
+                self._pending.pop(deadline, None)
+                deadline.expire()
+                self._rounds += 1
+
+
+def explain_timeout(error: BaseException, job: JobDefinition | None) -> None:
+    """Add to a JobTimeout's message where its limit comes from, unless the job declares that."""
+    if type(error) is JobTimeout and job and not job.timeout and (limit := job.effective_timeout):
+        advice = " Reporting progress also starts it over." if job.progress_extends_timeout else ""
+        message = (
+            f"{error} The limit of {limit.total_seconds():g} s is PGJOBS['DEFAULT_TIMEOUT']. If "
+            f"the job needs longer, declare its own timeout, or timeout=False.{advice}"
+        )
+        error.args = (message,)
 
 
 @once

@@ -40,7 +40,7 @@ from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.results import has_exact_outcomes
-from ...definitions.attempts.timeouts import monotonic
+from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
@@ -49,10 +49,11 @@ from ..capacity import RunTime
 from ..watchdog import run_aside
 from .atomic import run_atomically
 from .connection_cleanup import clean_connections, refresh_connections
-from .deadlines import Alarm, Deadline, DeadlineWatch
+from .deadlines import Deadline, DeadlineWatch, explain_timeout
 from .endings import classify, for_newer_code
 from .ends import asend_signals, decide, decide_own, end, send_signals, success
 from .exits import is_success, track_rollbacks
+from .halts import end_calls
 from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
@@ -96,12 +97,18 @@ class _Driver:
             return None
         for attempt in chunk:
             attempt.definition, attempt.started_at = definition, perf_counter()
+        if definition.progress_extends_timeout and (timeout := definition.effective_timeout):
+            overtime = Overtime(timeout.total_seconds())
+            for attempt in chunk:
+                attempt.context._overtime = overtime
         return definition
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         """Give the result or the error of the call to each attempt without an outcome."""
         first = chunk[0]
         first.end_leftovers = end_leftovers
+        if error is not None and has_timed_out(first.running):
+            explain_timeout(error, first.definition)
         if isinstance(first.context, ChunkedJob):
             log = captured_log(first.running)
             for attempt in chunk:
@@ -137,16 +144,16 @@ class Execution(_Driver):
             return
         refresh_connections()
         timeout = definition.effective_timeout
-        alarms = () if timeout is None else self._set_alarms(first, timeout)
+        deadline = None if timeout is None else self._start_deadline(first, timeout)
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
-        copy_context().run(self._run, definition, chunk, timeout)
-        for alarm in alarms:
-            self.watch.drop(alarm)
+        copy_context().run(self._run, definition, chunk, deadline)
+        if deadline is not None:
+            deadline.cancel()
         clean_connections()
         for attempt in chunk:
             attempt.submit()
 
-    def _run(self, definition: JobDefinition, chunk: Chunk, timeout: timedelta | None) -> None:
+    def _run(self, definition: JobDefinition, chunk: Chunk, deadline: Deadline | None) -> None:
         # The decimal context is changed in place, so a copy of the variables would share it.
         decimal.setcontext(decimal.getcontext().copy())
         first, result = chunk[0], None
@@ -154,10 +161,10 @@ class Execution(_Driver):
             try:
                 ready = self._prepare(definition, chunk)
                 if definition.atomic:
-                    call_handler = partial(self._result_of, definition, ready, timeout)
+                    call_handler = partial(self._result_of, definition, ready, deadline)
                     decide(first, run_atomically(first, call_handler))
                 elif ready:
-                    result = self._result_of(definition, ready, timeout)
+                    result = self._result_of(definition, ready, deadline)
             except BaseException as error:
                 # This includes SystemExit and CancelledError. They would kill the pool's thread,
                 # and the worker would keep renewing the job's lease forever.
@@ -179,28 +186,23 @@ class Execution(_Driver):
         return ready
 
     def _result_of(
-        self, definition: JobDefinition, ready: Chunk, timeout: timedelta | None
+        self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None
     ) -> Any:
         try:
-            return self._call(definition, ready, timeout)
+            return self._call(definition, ready, deadline)
         except SystemExit as error:
             if not is_success(ready, error):
                 raise
             return None
 
-    def _call(self, definition: JobDefinition, ready: Chunk, timeout: timedelta | None) -> Any:
+    def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
         begin(ready)
         context, chain = ready[0].context, self.chain
+        timeout = definition.effective_timeout
         # An async handler's timeout is enforced by its event loop: see acall().
-        if timeout is None or definition.is_async:
+        if deadline is None or timeout is None or definition.is_async:
             return call(definition, context) if chain is None else chain(context)
         context._expires_at = monotonic() + timeout.total_seconds()
-        deadline = Deadline(
-            self.watch,
-            timeout.total_seconds(),
-            is_wanted=lambda: not context._is_cut_short,
-            around=lambda thread_id: waits_ended(context),
-        )
         try:
             with deadline:
                 return call(definition, context) if chain is None else chain(context)
@@ -219,15 +221,23 @@ class Execution(_Driver):
         self._decide(chunk, result, error)
         send_signals(chunk)
 
-    def _set_alarms(self, first: Attempt, timeout: timedelta) -> Sequence[Alarm]:
-        """Prepare for a handler or signal receiver that its timeout can't interrupt."""
-        at, grace = monotonic() + timeout.total_seconds(), self.grace.total_seconds()
-        # Halfway through the grace period, free a handler that only waits for a program.
-        late = Alarm(lambda: run_aside(kill_programs, first.running))
-        overdue = Alarm(lambda: run_aside(self.on_overdue, first))
-        self.watch.add(at + grace / 2, late)
-        self.watch.add(at + grace, overdue)
-        return late, overdue
+    def _start_deadline(self, first: Attempt, timeout: timedelta) -> Deadline:
+        """Start the attempt's timer, which also notices a signal receiver that hangs."""
+        grace = self.grace.total_seconds()
+        deadline = Deadline(
+            self.watch,
+            timeout.total_seconds(),
+            is_wanted=lambda: not first.running._is_cut_short,
+            around=lambda thread_id: waits_ended(first.running),
+            overtime=first.context._overtime,
+            afterwards=(
+                # This frees a handler that only waits for a program.
+                (grace / 2, lambda: run_aside(kill_programs, first.running)),
+                (grace, lambda: run_aside(self.on_overdue, first)),
+            ),
+        )
+        deadline.start()
+        return deadline
 
 
 class AsyncExecution(_Driver):
@@ -286,6 +296,8 @@ class AsyncExecution(_Driver):
             set_running_job(None)
         self._decide(chunk, result, error)
         await asend_signals(chunk)
+        if chunk[0].is_cut_short:
+            await end_calls(chunk[0].running)
 
 
 def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:

@@ -30,12 +30,13 @@ from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import Lifecycle
 from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
-from ...definitions.attempts.timeouts import has_timed_out, monotonic
+from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
 from .connection_cleanup import cancel_queries
+from .halts import Haltable, HaltableExecutor, await_haltable
 from .origins import create_task
 from .programs import kill_awaited_programs, kill_programs
 from .sharing import middleware_in_use
@@ -76,7 +77,8 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     forks, lifecycle = _forks.count, definition.lifecycle
     try:
         try:
-            result = _bind(definition, context)()
+            with Haltable(context):
+                result = _bind(definition, context)()
             _exit_if_forked(forks)
             _raise_returned(result, lifecycle, context)
         except BaseException as error:
@@ -85,7 +87,8 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
             raise
         # A sync decorator around a coroutine function returns an awaitable.
         if result is not None and isawaitable(result):
-            result = async_to_sync(_await_noted)(result, lifecycle, context)
+            with Haltable(context):
+                result = async_to_sync(_await_noted)(result, lifecycle, context)
         else:
             lifecycle.after_call(context, None)
     except BaseException as error:
@@ -125,6 +128,7 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
     async def run() -> Any:
         if (loop := asyncio.get_running_loop()).get_task_factory() is None:
             loop.set_task_factory(create_task)
+            loop.set_default_executor(HaltableExecutor(thread_name_prefix="asyncio"))
         try:
             return await _acall_noted(definition, context)
         finally:
@@ -132,14 +136,16 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
                 threading.Thread(target=end_calls, name="pgjobs-end-calls", daemon=True).start()
 
     try:
-        return async_to_sync(run)()
+        # This thread runs the handler's sync_to_async calls.
+        with Haltable(context):
+            return async_to_sync(run)()
     finally:
         has_returned.set()
 
 
 async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
     try:
-        result = await awaitable
+        result = await await_haltable(context, awaitable)
         _raise_returned(result, lifecycle, context)
     except BaseException as error:
         if not issubclass(type(error), GeneratorExit):
@@ -185,7 +191,8 @@ async def _acall_in_time(
     definition: JobDefinition, context: JobContext, timeout: timedelta
 ) -> Any:
     context._expires_at = monotonic() + timeout.total_seconds()
-    limit = asyncio.timeout(timeout.total_seconds())
+    loop, limit = asyncio.get_running_loop(), asyncio.timeout(None)
+    timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._overtime)
     try:
         async with limit:
             result = await _await(_bind(definition, context)(), definition.lifecycle, context)
@@ -198,8 +205,24 @@ async def _acall_in_time(
             raise JobTimeout().with_traceback(error.__cause__.__traceback__) from None
         _enforce_timeout(context, error, has_expired=limit.expired())
         raise
+    finally:
+        timer.handle.cancel()
     _enforce_timeout(context, has_expired=limit.expired())
     return result
+
+
+class _LoopTimer:
+    """Expires an asyncio timeout at a time on the loop's clock, plus the overtime by then."""
+
+    def __init__(self, limit: asyncio.Timeout, at: float, overtime: Overtime) -> None:
+        self._limit, self._at, self._overtime = limit, at, overtime
+        self.handle = asyncio.get_running_loop().call_at(at, self._ring)
+
+    def _ring(self) -> None:
+        if (at := self._at + self._overtime.seconds) > self.handle.when():
+            self.handle = asyncio.get_running_loop().call_at(at, self._ring)
+        else:
+            self._limit.reschedule(at)
 
 
 def _bind(definition: JobDefinition, context: JobContext) -> Callable[[], Any]:

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from opcode import opname
 from subprocess import Popen
 from time import sleep
@@ -105,6 +106,14 @@ class Interrupt:
             _set_async_exception(target, kind)
             return True
         return False
+
+
+def deferred_raise(kind: type[BaseException]) -> Callable[[], object]:
+    """Return a C function that raises ``kind`` in this thread's next bytecodes, if it is safe."""
+    here = threading.get_ident()
+    if not _is_safe(frames_of_thread(here)):
+        return lambda: None
+    return partial(_set_async_exception, ctypes.c_ulong(here), ctypes.py_object(kind))
 
 
 def _is_safe(frames: list[FrameType]) -> bool:

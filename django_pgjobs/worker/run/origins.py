@@ -44,6 +44,10 @@ class Origin:
         is_same = (self.job_id, self.fence_token) == (job.id, job._fence_token)
         return is_same and not (self.branch and self.branch.is_shared)
 
+    def is_fenced(self, job: JobContext) -> bool:
+        """Return whether ``fence`` applies to what was started there."""
+        return _is_fenced(job, self.branch)
+
 
 #: The origin of each program and task that was started in an attempt.
 origins: Final = WeakKeyDictionary[Any, Origin]()
@@ -89,7 +93,11 @@ def fence(job: JobContext, *, with_tasks: bool = True) -> None:
 
 def is_fenced(job: JobContext) -> bool:
     """Return whether ``fence`` applies to the caller."""
-    if (branch := _branch.get()) is None:
+    return _is_fenced(job, _branch.get())
+
+
+def _is_fenced(job: JobContext, branch: Branch | None) -> bool:
+    if branch is None:
         return id(job) in _fenced
     return id(job) in _fenced_with_tasks and not branch.is_shared
 

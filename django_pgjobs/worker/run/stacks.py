@@ -70,7 +70,8 @@ def _frames(awaited: object) -> Iterator[FrameType]:
                 awaited = getattr(awaited, waits_for)
                 break
         else:
-            return
+            # The wrapper in halts.py has no frame of its own.
+            awaited = getattr(awaited, "cr_await", None)
 
 
 def stack_of_dump(dump: str) -> str:
