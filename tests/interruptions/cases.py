@@ -18,12 +18,12 @@ SHAPES = {
     "processes": ["plain", "atomic", "step", "coroutine"],
 }
 
-#: What a handler may do about each kind.
+#: What a handler may do about each kind. One that persists catches everything, and must be halted.
 REACTIONS = {
     "timeout": ["raise", "raise", "swallow", "swallow", "wrap", "snooze", "keep"],
-    "overdue": ["ignore"],
+    "overdue": ["ignore", "persist"],
     "force": ["raise", "swallow", "wrap", "ignore"],
-    "lost": ["raise", "obey", "obey", "ignore"],
+    "lost": ["raise", "obey", "obey", "ignore", "persist"],
     "shutdown": ["raise", "raise", "raise", "ignore"],
 }
 

@@ -12,7 +12,7 @@ import logging
 import subprocess
 import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from random import Random
 
@@ -88,6 +88,7 @@ class Work:
         self.context = context
         self.file = Path(context.arguments["file"])
         self.reaction = context.arguments["reaction"]
+        self.caught = BaseException if self.reaction == "persist" else Exception
         self.random = Random(self.file.name)
         self.command = ["flock", "--shared", str(self.file), "sleep", str(LONG)]
         self.programs = []
@@ -132,7 +133,7 @@ class Work:
 
     def react(self, error):
         self.file.with_suffix(".reacted").touch()
-        self.is_done = self.reaction != "ignore"
+        self.is_done = self.reaction not in {"ignore", "persist"}
         match self.reaction:
             case "raise" | "obey":
                 raise error
@@ -143,13 +144,25 @@ class Work:
             case "keep":
                 django_pgjobs.keep_partial_work()
 
+    @contextmanager
+    def watched(self):
+        with self.file.open() as file:
+            if self.reaction == "persist":
+                fcntl.flock(file, fcntl.LOCK_SH)
+            yield
+
     def run(self):
+        if self.goes_on():
+            with self.watched():
+                self.loop()
+
+    def loop(self):
         while self.goes_on():
             try:
                 for pause, action in self.actions():
                     time.sleep(pause)
                     action()
-            except Exception as error:
+            except self.caught as error:
                 self.react(error)
 
     async def arun(self):
@@ -158,12 +171,17 @@ class Work:
         if self.context.queue == "async":
             asked = asyncio.Event()
             shared_tasks[self.file] = asked, asyncio.create_task(serve(asked))
+        if self.goes_on():
+            with self.watched():
+                await self.aloop()
+
+    async def aloop(self):
         while self.goes_on():
             try:
                 for pause, action in self.actions():
                     await asyncio.sleep(pause)
                     await sync_to_async(action, thread_sensitive=self.random.random() < 0.9)()
-            except (Exception, asyncio.CancelledError) as error:
+            except (self.caught, asyncio.CancelledError) as error:
                 self.react(error)
 
     async def hold_file(self):

@@ -166,7 +166,7 @@ class Site:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                yield "a program or task is still running"
+                yield "a handler, program or task is still running"
 
     def _outcome(self, job_id):
         """Return the outcome and message of the job's first failure, or else its status."""
