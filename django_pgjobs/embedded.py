@@ -26,6 +26,7 @@ from datetime import timedelta
 from functools import partial
 from importlib import import_module
 from multiprocessing.util import Finalize
+from time import monotonic
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -96,6 +97,7 @@ def run_worker_here(
     worker = EmbeddedWorker(options, maintains=maintains)
     request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)
     worker.handle_default_sigterm()
+    worker.wrap_gunicorn_sigterm()
 
 
 @dataclass(slots=True)
@@ -138,6 +140,8 @@ class EmbeddedWorker:
         if "scope" in kwargs:
             # Under ASGI, this moves the call to the server's event loop, in the main thread.
             async_to_sync(self._wrap_server_sigterm)()
+        # With --preload, gunicorn has installed its handler since run_worker_here().
+        self.wrap_gunicorn_sigterm()
         isolate_forks()
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
@@ -167,6 +171,20 @@ class EmbeddedWorker:
 
         if _is_main_thread() and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
             signal.signal(signal.SIGTERM, handle)
+
+    def wrap_gunicorn_sigterm(self) -> None:
+        """Drain while gunicorn finishes its requests: both have to fit its graceful timeout."""
+        handle_in_server: Any = signal.getsignal(signal.SIGTERM)
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            self._request_stop()
+            handle_in_server(number, frame)
+
+        module = str(getattr(handle_in_server, "__module__", ""))
+        if module.startswith("gunicorn.workers.") and _is_main_thread():
+            signal.signal(signal.SIGTERM, handle)
+            # As gunicorn has it, so that the signal doesn't disturb a request.
+            signal.siginterrupt(signal.SIGTERM, False)
 
     async def _wrap_server_sigterm(self) -> None:
         """Let an ASGI server shut down on SIGTERM, but not kill the process before the drain."""
@@ -232,8 +250,10 @@ class EmbeddedWorker:
         with _sigterm_ignored():
             self._request_stop()
             threads, self._threads = self._threads, []
+            # One deadline for all threads: the server kills a process that takes much longer.
+            end = monotonic() + self.options.settings.shutdown_timeout.total_seconds() + _SLACK
             for thread in threads:
-                thread.join(self.options.settings.shutdown_timeout.total_seconds() + _SLACK)
+                thread.join(max(end - monotonic(), 0))
 
     def _drain_at_exit(self) -> None:
         self._drain()
