@@ -17,4 +17,8 @@ RECOMMENDED: Final[Mapping[str, Any]] = {
     "UNIQUE_NEXT_RUN": True,
     "SQL_DECLARED_OPTIONS": True,
     "SERVE_CELERY_QUEUES": False,
+    "ENCRYPT_RESULTS": True,
+    "INHERIT_TAGS": True,
+    "REQUIRE_SELECTION": True,
+    "FAIR_NAMES": True,
 }

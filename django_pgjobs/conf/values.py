@@ -104,11 +104,19 @@ class PgJobsSettings:
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
     encrypt: bool = False
+    #: Whether a job with encrypted arguments also encrypts its result, output, cursor and log.
+    encrypt_results: bool = False
+    #: Whether a job gets the tags of the job that enqueues it, so that an erasure finds both.
+    inherit_tags: bool = False
+    #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
+    require_selection: bool = False
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
     #: ``"refuse"`` or ``"allow"``.
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
+    #: Whether a saturated worker makes room for job names other than those that fill its slots.
+    fair_names: bool = False
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs.
     process_concurrency: int | None = None
     #: Whether a container's CPU limit, rounded up, caps the default number of processes.
