@@ -85,11 +85,20 @@ class Ledger:
     Attributes:
         recovered: when each recent problem ended.
         deliveries: oldest first.
+        outage_id: the id that the lease's holder would give an outage's alert; see outages.py.
+        checked_at: when it last checked.
     """
 
     incidents: dict[str, Incident] = field(default_factory=dict)
     recovered: dict[str, datetime] = field(default_factory=dict)
     deliveries: list[Delivery] = field(default_factory=list)
+    outage_id: str | None = None
+    checked_at: datetime | None = None
+
+    @property
+    def is_open(self) -> bool:
+        """Whether anything is being watched, or is undelivered."""
+        return bool(self.incidents) or any(one.channels for one in self.deliveries)
 
     def note(
         self,
@@ -100,6 +109,7 @@ class Ledger:
         interval: timedelta,
         database: str,
         is_urgent: bool = False,
+        alert_id: str | None = None,
     ) -> list[Alert]:
         """Record the result of a check, and return the alerts, escalations and recoveries due.
 
@@ -107,6 +117,7 @@ class Ledger:
             problems: the causes that are not muted. Only these begin an alert.
             ongoing: the keys of everything that is still wrong. These don't end.
             is_urgent: whether to alert without waiting to see if the problems last.
+            alert_id: the id for the alert of a single problem. Defaults to a random one.
         """
         causes = {key: group[0] for key, group in _by_key(problems).items()}
         present = {*causes, *map(_hashed, ongoing)}
@@ -128,7 +139,7 @@ class Ledger:
         for key, problem in causes.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
-                alerts.append(_alert_of(problem, incident, database))
+                alerts.append(_alert_of(problem, incident, database, alert_id or uuid4().hex))
                 incident.alert = dataclasses.replace(alerts[-1], detail="")
         return alerts + self._escalate(problems, now, interval)
 
@@ -216,6 +227,8 @@ class Ledger:
                 key: datetime.fromisoformat(at) for key, at in state.get("recovered", {}).items()
             },
             deliveries=[_build(Delivery, one) for one in state.get("deliveries", [])],
+            outage_id=state.get("outage_id"),
+            checked_at=state.get("checked_at") and datetime.fromisoformat(state["checked_at"]),
         )
 
 
@@ -306,12 +319,12 @@ def _redacted(problem: Problem) -> tuple[str, str]:
     return text, detail
 
 
-def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
+def _alert_of(problem: Problem, incident: Incident, database: str, alert_id: str) -> Alert:
     text, detail = _redacted(problem)
     # Most problems are only seen once they have outlasted a target.
     age = problem.age or timedelta(0)
     return Alert(
-        id=uuid4().hex,
+        id=alert_id,
         kind=str(problem.kind),
         text=text,
         detail=detail,

@@ -7,20 +7,19 @@ again when the lease expires, and keep no connection in between.
 An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
 it has been delivered. So it is sent once, or twice if its process dies between those two steps.
 
-An outage of the database can't be stored. The process that held the lease when it began reports
-it, and its end, from memory.
+An outage of the database can't be stored there; see outages.py.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
-from functools import partial
+from datetime import datetime, timedelta
+from functools import cache, partial
 from time import monotonic
 from typing import Final
 
@@ -28,6 +27,7 @@ import psycopg
 from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings, get_shards
+from ..definitions.registry import registry
 from ..observability.database.schema import first_line
 from ..observability.status.causes import capped
 from ..observability.status.disruptions import find_write_problem
@@ -41,6 +41,7 @@ from .alert import Alert
 from .channels import channels_of, request
 from .couriers import Courier, start_call
 from .ledger import Ledger
+from .outages import Outages
 
 logger = logging.getLogger("django_pgjobs.alerts")
 
@@ -64,7 +65,7 @@ _ALERTS_AT_MOST: Final = 50
 class Watcher:
     """Sends the alerts of one database while this process holds their lease."""
 
-    def __init__(self, settings: PgJobsSettings) -> None:
+    def __init__(self, settings: PgJobsSettings, *, maintains: bool = False) -> None:
         self._settings = settings
         self._interval = settings.alert_interval
         self._seconds = self._interval.total_seconds()
@@ -86,7 +87,7 @@ class Watcher:
         self._ledger: Ledger | None = None
         #: The expiry of that process's lease, and when to give up waiting for it to change.
         self._other: tuple[datetime | None, float] = (None, 0.0)
-        self._outages = Ledger()
+        self._outages = Outages(settings, self._couriers, maintains=maintains)
         self._failures = 0
         self._check_at = self._heartbeat_at = self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
@@ -121,13 +122,18 @@ class Watcher:
                 if checks:
                     self._note_failure(error)
                 self._session.note_error(error)
+        self._save_outages()
+        deliveries = [*self._outages.ledger.deliveries, *(stored.deliveries if stored else ())]
         for courier in self._couriers.values():
-            courier.tick_off(self._outages.deliveries)
-            courier.deliver([*self._outages.deliveries, *(stored.deliveries if stored else ())])
+            courier.deliver(deliveries)
 
     def resign(self) -> None:
         """Record the last deliveries, and let another process take over at once."""
         wait([one.call for one in self._couriers.values() if one.call], _LAST_DELIVERY)
+        self._save_outages()
+        self._outages.close()
+        if self._ledger is not None:
+            self._ledger.outage_id = None
         with suppress(psycopg.Error):
             self._save(timedelta(0))
         self._session.close()
@@ -144,6 +150,7 @@ class Watcher:
                 pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
+            _log(self._outages.take_over(self._ledger, lease.now))
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
             symptoms = read_symptoms(connection, self._settings)
@@ -155,10 +162,14 @@ class Watcher:
                 self._send_heartbeat()
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
-        self._note(self._outages, [], (), datetime.now(UTC))
+        _log(self._outages.note_success(self._term))
 
     def _take_lease(self) -> AlertLease | None:
         """Take the lease if it has expired, or would have, had the clock not been set back."""
+        if self._outages.awaits_holder:
+            # This only proves that the database accepts writes again.
+            take_alerts(self._session.connection, watcher_id=self._id, term=timedelta(0))
+            return None
         expiry, give_up_at = self._other
         lease = take_alerts(
             self._session.connection,
@@ -182,6 +193,11 @@ class Watcher:
             self._check_at = monotonic() + _YIELD_FOR * self._seconds
         return self._ledger is not None
 
+    def _save_outages(self) -> None:
+        for courier in self._couriers.values():
+            courier.tick_off(self._outages.ledger.deliveries)
+        self._outages.save()
+
     def _note_failure(self, error: psycopg.Error) -> None:
         self._failures += 1
         self._check_at = monotonic() + self._seconds / 2
@@ -193,10 +209,11 @@ class Watcher:
                 first_line(error),
                 self._settings.database,
             )
-        elif self._ledger is not None:
+        else:
             age = timedelta(seconds=monotonic() - self._failed_at)
             problem = replace(self._explain(error), age=age)
-            self._note(self._outages, [problem], (), datetime.now(UTC))
+            is_holder = self._ledger is not None
+            _log(self._outages.note_failure(problem, self._failures, is_holder=is_holder))
 
     def _explain(self, error: psycopg.Error) -> Problem:
         with suppress(psycopg.Error):
@@ -221,11 +238,9 @@ class Watcher:
             now=now,
             interval=self._interval,
             database=self._settings.database,
-            is_urgent=ledger is self._outages,
         )
         ledger.add(alerts, self._couriers, now=now)
-        for alert in alerts:
-            _log(alert)
+        _log(alerts)
 
     def _send_heartbeat(self) -> None:
         url, database = self._settings.alert_heartbeat_url, self._settings.database
@@ -235,9 +250,10 @@ class Watcher:
             start_call(partial(request, url), database).add_done_callback(_log_heartbeat)
 
 
-def _log(alert: Alert) -> None:
-    event = "escalated" if alert.escalated_at else "started"
-    logger.info("problem %s: %s", "ended" if alert.ended_at else event, alert.text)
+def _log(alerts: Iterable[Alert]) -> None:
+    for alert in alerts:
+        event = "escalated" if alert.escalated_at else "started"
+        logger.info("problem %s: %s", "ended" if alert.ended_at else event, alert.text)
 
 
 def _log_heartbeat(call: Future[None]) -> None:
@@ -245,15 +261,19 @@ def _log_heartbeat(call: Future[None]) -> None:
         logger.warning("The request to PGJOBS['ALERT_HEARTBEAT_URL'] failed: %s", error)
 
 
-def watchers_of(shards: Iterable[PgJobsSettings]) -> list[Watcher]:
+def watchers_of(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> list[Watcher]:
     """Return a watcher for each database, or none if the project doesn't use alerts."""
-    return [Watcher(one) for one in shards if channels_of(one) or one.alert_heartbeat_url]
+    return [
+        Watcher(one, maintains=maintains)
+        for one in shards
+        if channels_of(one) or one.alert_heartbeat_url
+    ]
 
 
 @contextmanager
-def alert_threads(shards: Iterable[PgJobsSettings]) -> Iterator[None]:
+def alert_threads(shards: Iterable[PgJobsSettings], *, maintains: bool = False) -> Iterator[None]:
     """Run the watchers of these databases during a block."""
-    watchers = watchers_of(shards)
+    watchers = watchers_of(shards, maintains=maintains)
     threads = [
         threading.Thread(target=one.run, name="pgjobs-alerts", daemon=True) for one in watchers
     ]
@@ -266,6 +286,22 @@ def alert_threads(shards: Iterable[PgJobsSettings]) -> Iterator[None]:
             watcher.stop()
         for thread in threads:
             thread.join(2 * _LAST_DELIVERY)
+
+
+@contextmanager
+def alerts_on_demand(
+    shards: Iterable[PgJobsSettings], *, maintains: bool
+) -> Iterator[Callable[[], None]]:
+    """Yield a function that starts the watchers once. They run until the end of the block."""
+
+    @cache
+    def start() -> None:
+        # A module with jobs may connect a receiver.
+        registry.discover()
+        stack.enter_context(alert_threads(shards, maintains=maintains))
+
+    with ExitStack() as stack:
+        yield start
 
 
 def problems_to_alert(symptoms: Symptoms) -> list[Problem]:

@@ -95,7 +95,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
             )
             checks.run([] if internals.is_worker_stopping() else reached)
             running.enter_context(checks.checkups())
-            running.enter_context(alert_threads(worker.served))
+            running.enter_context(alert_threads(worker.served, maintains=checks.maintains))
             if checks.maintains:
                 running.enter_context(maintenance_threads(worker.served))
         worker.announce()

@@ -32,6 +32,9 @@ _LONGEST_PAUSE: Final = 5.0
 #: Seconds to wait for the server to respond before trying again.
 _RESPONSE_TIMEOUT: Final = 60.0
 
+#: Seconds within which a healthy server responds.
+_DELAYED_AFTER: Final = 2.0
+
 #: Seconds between checks for a signal.
 _POLL_EVERY: Final = 0.2
 
@@ -61,21 +64,29 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
 
 
 def wait_for_schemas(
-    shards: list[PgJobsSettings], *, is_stopped: Callable[[], bool], timeout: float = inf
+    shards: list[PgJobsSettings],
+    *,
+    is_stopped: Callable[[], bool],
+    timeout: float = inf,
+    on_delay: Callable[[], None] = lambda: None,
 ) -> list[PgJobsSettings]:
     """Like ``wait_for_schema``, but wait for any one shard. Return those that are reachable.
 
-    A shard that is down must not keep a process from serving the others.
+    A shard that is down must not keep a process from serving the others. ``on_delay`` is called
+    repeatedly once the wait has lasted longer than in a normal start.
 
     Raises:
         CommandError: also if no shard was reached within ``timeout`` seconds.
     """
     is_over, deadline = Event(), monotonic() + timeout
+    delayed_at = monotonic() + _DELAYED_AFTER
     wait_for = partial(wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped())
     with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
         checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
         # Wait in short intervals, so that signals are handled.
         while not wait(checks, _POLL_EVERY, FIRST_COMPLETED).done:
+            if monotonic() > delayed_at:
+                on_delay()
             if monotonic() > deadline:
                 is_over.set()
                 raise CommandError(f"The database could not be reached for {timeout:g} seconds.")

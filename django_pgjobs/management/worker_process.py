@@ -19,7 +19,7 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import connections
 
-from ..alerts.watcher import alert_threads, watchers_of
+from ..alerts.watcher import alerts_on_demand, watchers_of
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
@@ -123,32 +123,39 @@ def run_worker(
         reloader.start()
     # A timer starts burst workers, which would pile up during an outage.
     timeout = options.settings.lease_duration.total_seconds() if options.until_empty else inf
-    reached = wait_for_schemas(
-        options.served, is_stopped=lambda: stopper.is_stopped, timeout=timeout
-    )
-    if stopper.is_stopped:
-        return Exit()
-    checks = StartupChecks(
-        worker_id=worker.worker_id,
-        options=options,
-        maintains=maintains,
-        sends_alerts=bool(watchers_of(reached)),
-        # A supervisor or a timer starts workers in production, whatever DEBUG says.
-        may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
-    )
-    checks.run(reached)
-    # A burst worker may be gone before the reaper's grace period is over.
-    is_maintained = _maintain_once(reached if maintains and options.until_empty else [], stopper)
-    if owns_process:
-        # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
-        gc.freeze()
-    maintained = options.served if maintains else []
-    with maintenance_threads(maintained), alert_threads(options.served), checks.checkups():
-        reason = run_in_thread(
-            worker.run,
-            is_stopping=lambda: worker.is_stopping,
-            stop_timeout=options.settings.shutdown_timeout + LONGEST_DRAIN,
+    with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
+        reached = wait_for_schemas(
+            options.served,
+            is_stopped=lambda: stopper.is_stopped,
+            timeout=timeout,
+            on_delay=start_alerts,
         )
+        if stopper.is_stopped:
+            return Exit()
+        checks = StartupChecks(
+            worker_id=worker.worker_id,
+            options=options,
+            maintains=maintains,
+            sends_alerts=bool(watchers_of(reached)),
+            # A supervisor or a timer starts workers in production, whatever DEBUG says.
+            may_sync=reloads or (maintains and lifeline is None and not options.until_empty),
+        )
+        checks.run(reached)
+        # A burst worker may be gone before the reaper's grace period is over.
+        is_maintained = _maintain_once(
+            reached if maintains and options.until_empty else [], stopper
+        )
+        if owns_process:
+            # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
+            gc.freeze()
+        maintained = options.served if maintains else []
+        with maintenance_threads(maintained), checks.checkups():
+            start_alerts()
+            reason = run_in_thread(
+                worker.run,
+                is_stopping=lambda: worker.is_stopping,
+                stop_timeout=options.settings.shutdown_timeout + LONGEST_DRAIN,
+            )
     if reloader and reason is StopReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
     return Exit(
@@ -222,20 +229,21 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     handle_stop_signals(stop, force=stop)
     with changing_logger("django_pgjobs"):
         log_to_stderr()
-    wait_for_schemas(options.served, is_stopped=lambda: bool(received))
-    for connection in connections.all(initialized_only=True):
-        if not connection.in_atomic_block:
-            connection.close()
-    if received:
-        return Exit()
-    return Exit(
-        run_in_thread(
-            supervisor.run,
-            is_stopping=lambda: bool(received),
-            # The supervisor kills the workers before this timeout.
-            stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
+    with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
+        wait_for_schemas(options.served, is_stopped=lambda: bool(received), on_delay=start_alerts)
+        for connection in connections.all(initialized_only=True):
+            if not connection.in_atomic_block:
+                connection.close()
+        if received:
+            return Exit()
+        return Exit(
+            run_in_thread(
+                supervisor.run,
+                is_stopping=lambda: bool(received),
+                # The supervisor kills the workers before this timeout.
+                stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
+            )
         )
-    )
 
 
 def _require_threads() -> None:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...alerts.watcher import alert_threads
+from ...alerts.watcher import alerts_on_demand
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
@@ -82,8 +82,7 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
             maintainer.stop()
 
     def run() -> None:
-        executor = ThreadPoolExecutor(len(shards), "pgjobs-maintenance")
-        with alert_threads(shards), executor:
+        with ThreadPoolExecutor(len(shards), "pgjobs-maintenance") as executor:
             pairs = zip(maintainers, shards, strict=True)
             loops = [executor.submit(run_maintenance, *pair) for pair in pairs]
             # If one loop dies, exit, so that the process manager starts a new process.
@@ -92,14 +91,18 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> None:
             loop.result()
 
     handle_stop_signals(stop)
-    reached = wait_for_schemas(shards, is_stopped=lambda: first.is_stopping)
-    if not first.is_stopping:
-        for settings in reached:
-            check_connections(settings)
-            check_roles(settings, is_worker=False, maintains=True)
-            check_schedules(settings.database)
-        run_in_thread(
-            run,
-            is_stopping=lambda: first.is_stopping,
-            stop_timeout=shards[0].statement_timeout * RESPONSE_FACTOR + SLACK,
+    with alerts_on_demand(shards, maintains=True) as start_alerts:
+        reached = wait_for_schemas(
+            shards, is_stopped=lambda: first.is_stopping, on_delay=start_alerts
         )
+        if not first.is_stopping:
+            for settings in reached:
+                check_connections(settings)
+                check_roles(settings, is_worker=False, maintains=True)
+                check_schedules(settings.database)
+            start_alerts()
+            run_in_thread(
+                run,
+                is_stopping=lambda: first.is_stopping,
+                stop_timeout=shards[0].statement_timeout * RESPONSE_FACTOR + SLACK,
+            )

@@ -1,0 +1,131 @@
+"""Report an outage of the database, during which processes can't use it to agree on a sender.
+
+The alert is sent by the process that held the lease when the outage began. There may be none, so
+a process that runs maintenance and has never reached the database sends one too, after a while.
+
+The recovery is sent by the same process, or by the next on its host; see outage_file.py. A
+container's replacement has neither, so the holder stores the id of its next alert in advance. If
+it doesn't return after an outage, a process that has also seen the outage resolves that id.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import UTC, datetime, timedelta
+from time import monotonic
+from typing import Final
+from uuid import uuid4
+
+from ..conf import PgJobsSettings
+from ..observability.status.problems import Problem
+from .alert import Alert
+from .ledger import Ledger
+from .outage_file import OutageFile
+
+#: A database may start after its workers. They check twice per interval.
+_FAILURES_AT_STARTUP: Final = 12
+
+#: How many intervals the holder of the lease gets to return after an outage.
+_RETURN_WITHIN: Final = 3
+
+
+class Outages:
+    """What one watcher knows of outages. Methods that return alerts have also queued them.
+
+    Attributes:
+        ledger: the alerts that this process is responsible for.
+    """
+
+    def __init__(
+        self, settings: PgJobsSettings, channels: Collection[str], *, maintains: bool
+    ) -> None:
+        self.ledger = Ledger()
+        self._settings = settings
+        self._channels = channels
+        self._file = OutageFile(settings)
+        self._reports_at_startup = maintains
+        self._next_id = uuid4().hex
+        #: An outage whose alert was another process's to send, and when it ended.
+        self._witnessed: Problem | None = None
+        self._ended_at: float | None = None
+
+    @property
+    def awaits_holder(self) -> bool:
+        """Whether to leave the lease to its last holder, who would send its own recovery."""
+        patience = _RETURN_WITHIN * self._settings.alert_interval
+        return self._witnessed is not None and self._since_end() < patience
+
+    def note_failure(self, problem: Problem, failures: int, *, is_holder: bool) -> list[Alert]:
+        """Record that several checks in a row have failed."""
+        is_heir = self._adopt()
+        if is_holder or is_heir:
+            self._witnessed = None
+        elif not self.ledger.incidents:
+            self._witnessed = problem
+        self._ended_at = None
+        is_due = is_holder or (self._reports_at_startup and failures >= _FAILURES_AT_STARTUP)
+        # The holder reports even if the file is taken, as it may be by a hung process.
+        if self.ledger.incidents or (is_due and self._file.claim()) or is_holder:
+            return self._note([problem])
+        return []
+
+    def note_success(self, term: timedelta) -> list[Alert]:
+        """Record that a check has reached the database, whose lease lasts for ``term``."""
+        self._reports_at_startup = False
+        self._ended_at = self._ended_at or monotonic()
+        # By then, a process that died in the outage has lost the lease.
+        if self._adopt() or self._since_end() > 3 * term:
+            self._witnessed = None
+        return self._note([])
+
+    def take_over(self, stored: Ledger, now: datetime) -> list[Alert]:
+        """As the lease's holder, resolve a lost holder's alert, and store the next alert's id."""
+        problem, lost_id, recoveries = self._witnessed, stored.outage_id, []
+        ended_at = now - self._since_end()
+        if problem and lost_id and stored.checked_at and stored.checked_at < ended_at:
+            recovery = Alert(
+                id=lost_id,
+                kind=str(problem.kind),
+                text=problem.text,
+                detail="",
+                is_error=True,
+                database=self._settings.database,
+                started_at=stored.checked_at,
+                ended_at=ended_at,
+            )
+            recoveries.append(recovery)
+        stored.add(recoveries, self._channels, now=now)
+        stored.outage_id, stored.checked_at, self._witnessed = self._next_id, now, None
+        return recoveries
+
+    def save(self) -> None:
+        """Store the alerts for the next process on this host."""
+        self._file.save(self.ledger)
+
+    def close(self) -> None:
+        """Leave the alerts to the next process on this host."""
+        self._file.close()
+
+    def _since_end(self) -> timedelta:
+        return timedelta(seconds=monotonic() - self._ended_at if self._ended_at else 0)
+
+    def _adopt(self) -> bool:
+        left = None if self.ledger.is_open else self._file.adopt()
+        self.ledger = left or self.ledger
+        return left is not None
+
+    def _note(self, problems: Sequence[Problem]) -> list[Alert]:
+        now = datetime.now(UTC)
+        alerts = self.ledger.note(
+            problems,
+            (),
+            now=now,
+            interval=self._settings.alert_interval,
+            database=self._settings.database,
+            is_urgent=True,
+            alert_id=self._next_id,
+        )
+        if any(one.id == self._next_id for one in alerts):
+            self._next_id = uuid4().hex
+        self.ledger.add(alerts, self._channels, now=now)
+        return alerts
