@@ -80,3 +80,9 @@ def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]
 def was_cancelled_by_erasure(connection: Executor, job_id: JobId) -> bool:
     """Return whether an erasure ended a job. See sql/celery_tasks/was_cancelled_by_erasure.sql."""
     return bool(fetch_value(connection, "celery_tasks/was_cancelled_by_erasure", {"id": job_id}))
+
+
+def is_task_next(connection: Executor, queue: str) -> bool | None:
+    """Return whether a task is at the front of a queue. See sql/celery_tasks/is_task_next.sql."""
+    found: bool | None = fetch_value(connection, "celery_tasks/is_task_next", {"queue": queue})
+    return found

@@ -27,6 +27,7 @@ from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import Capacity, Turns
 from .claim.admission import Admission
 from .claim.caps import CapSlots
+from .claim.celery_queues import find_celery_queues
 from .claim.chores import Chores, WorkFinder
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
@@ -103,6 +104,7 @@ class Feed:
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         self._exhaustion = ExhaustionWatch(self.in_flight, worker.capacity)
+        self._left = find_celery_queues(worker.options, registry)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -140,7 +142,8 @@ class Feed:
         queues, default = self._worker.options.queues, self._settings.default_queue
         declared = {definition.queue or default for definition in registry} | {default}
         if queues is None:
-            return QueueOrder(dict.fromkeys(sorted(declared), DEFAULT_WEIGHT))
+            own = declared - self._left.declared if self._left else declared
+            return QueueOrder(dict.fromkeys(sorted(own), DEFAULT_WEIGHT))
         for queue in undeclared(queues, declared):
             logger.warning(
                 "no job declares this queue: queue=%s declared=%s",
@@ -234,7 +237,9 @@ class Feed:
             stopping=worker.stopping,
             random=worker.random,
         )
-        finder = WorkFinder(context=context, discovers_queues=worker.options.queues is None)
+        finder = WorkFinder(
+            context=context, discovers_queues=worker.options.queues is None, left=self._left
+        )
         on_empty = partial(worker.on_empty, self) if worker.options.until_empty else None
         fetcher, chores = self._new_fetcher(context), self._new_chores(context)
         return Claimer(context, fetcher, finder, chores, on_empty)

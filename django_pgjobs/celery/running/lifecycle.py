@@ -96,7 +96,7 @@ class CeleryExtension:
             size,
             "--process-concurrency" if pool == PROCESSES else "--concurrency",
         )
-        if options.queues is None:
+        if options.queues is None and options.settings.serve_celery_queues:
             logger.info("To leave Celery tasks to celery worker, list other queues in --queues.")
         log_problems(list_worker_problems(self._app))
         self._start()

@@ -37,7 +37,7 @@ class Command(ServiceCommand):
             action=Many,
             type=queue,
             help="Queues to process, with optional weights, as in critical=5,default=3,bulk. "
-            "Defaults to all queues.",
+            "Defaults to all queues, except Celery's if PGJOBS['SERVE_CELERY_QUEUES'] is False.",
         )
         parser.add_argument(
             "--strict",

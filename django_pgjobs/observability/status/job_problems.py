@@ -10,6 +10,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
+from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...exceptions import MigrationPending, StorageUnavailable
@@ -121,12 +122,23 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Did you mean %(name)s?") % {"name": repr(close)} if close else "",
-        _("Start a worker with --queues %(queue)s, or without --queues to serve all queues.")
-        % {"queue": queue.queue_name},
+        _advice_to_serve() % {"queue": queue.queue_name},
         _("If the name is a mistake: manage.py pgjobs_move --queue %(queue)s --to-queue NAME")
         % {"queue": queue.queue_name},
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.UNSERVED_QUEUE,
+    )
+
+
+def _advice_to_serve() -> str:
+    if get_settings().serve_celery_queues or not any(one.is_foreign for one in registry):
+        return _(
+            "Start a worker with --queues %(queue)s, or without --queues to serve all queues."
+        )
+    return _(
+        "Start pgjobs_worker with --queues %(queue)s or, for Celery tasks, celery worker -Q "
+        "%(queue)s. Without --queues, pgjobs_worker skips Celery's queues, because "
+        "SERVE_CELERY_QUEUES is False."
     )
 
 

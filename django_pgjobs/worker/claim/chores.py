@@ -12,6 +12,7 @@ from typing import Final
 from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
 from ..finish.tally import Tally
 from .admission import Admission
+from .celery_queues import CeleryQueues
 from .context import ClaimContext
 from .exhaustion import ExhaustionWatch
 from .orphans import OrphanedClaims
@@ -77,6 +78,7 @@ class WorkFinder:
 
     context: ClaimContext
     discovers_queues: bool
+    left: CeleryQueues | None = None
     discover_at: float = 0.0
     _stage_at: float = 0.0
     _next_job_at: float = inf
@@ -126,6 +128,9 @@ class WorkFinder:
 
     def _discover(self, queues: list[str]) -> bool:
         order = self.context.order
+        if self.left:
+            new = self.left.exclude(self.context.session.connection, set(queues) - order.served)
+            queues = [*order.served.intersection(queues), *new]
         has_new = not order.served.issuperset(queues)
         order.add(queues)
         order.forget_unused(lambda: {one.job.queue_name for one in self.context.in_flight.all()})
@@ -134,5 +139,5 @@ class WorkFinder:
 
     def has_work_left(self) -> bool:
         """Return whether a job could run now even though no claim has found it."""
-        queues = None if self.discovers_queues else self.context.order.names
+        queues = None if self.discovers_queues and not self.left else self.context.order.names
         return find_work_left(self.context.session.connection, queues)
