@@ -94,11 +94,13 @@ def test_an_edit_neither_causes_nor_hides_lateness(connection, declare, due_in, 
     @declare
     def digest(): ...
 
-    put_schedule(digest, name="digest", cron="@daily")
+    put_schedule(digest, name="digest", cron="0 6 * * *")
     now = factories.server_now()
-    CronSchedule.objects.update(active_since=now - YEAR, next_run_at=now + due_in)
+    CronSchedule.objects.update(
+        cron_expression="0  6 * * *", active_since=now - YEAR, next_run_at=now + due_in
+    )
 
-    put_schedule(digest, name="digest", cron="@daily", priority=3)
+    put_schedule(digest, name="digest", cron="0 6 * * *", priority=3)
 
     assert len(list_late_schedules(connection, late_after=HOUR, limit=9)) == late
 

@@ -33,6 +33,7 @@ from ..access.tenants import is_own, tenants_of, within
 from ..all_shards import shard_of_row
 from ..cron.schedule_columns import (
     changed_columns,
+    columns_to_update,
     encrypted_columns,
     route_schedule,
     shard_of_schedule,
@@ -43,14 +44,6 @@ from .redrives import KeyLocked, keys_unlocked
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
 PAUSE_SCHEDULE: Final = "django_pgjobs.pause_schedule"
 RUN_SCHEDULE: Final = "django_pgjobs.run_schedule"
-
-#: The columns that determine when a schedule is due.
-TIMING: Final = frozenset({"cron_expression", "timezone", "enabled"})
-
-
-def restart() -> dict[str, Any]:
-    """Return the values to write when a ``TIMING`` column changes, so no earlier time fires."""
-    return {"active_since": Now(), "next_run_at": None, "queued_slot_at": None, "problem": ""}
 
 
 def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
@@ -67,7 +60,7 @@ def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
-        CronSchedule.objects.filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
+        CronSchedule.objects.filter(pk=schedule_id).update(enabled=False)
         _record(actor, "pause schedule", schedule, reason)
     return True
 
@@ -84,7 +77,7 @@ def resume_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool
     with _locked(actor, schedule_id) as schedule:
         if schedule.enabled:
             return False
-        CronSchedule.objects.filter(pk=schedule_id).update(enabled=True, **restart())
+        CronSchedule.objects.filter(pk=schedule_id).update(enabled=True)
         _record(actor, "resume schedule", schedule, reason)
     return True
 
@@ -216,8 +209,7 @@ def put_schedule(
             )
         changed = changed_columns(row, columns)
         if not is_new and changed:
-            again = restart() if changed & TIMING else {"next_run_at": None}
-            CronSchedule.objects.filter(pk=row.pk).update(**written, **again)
+            CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(written, changed))
             row.refresh_from_db(using=get_settings().database)
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
