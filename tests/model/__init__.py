@@ -1,6 +1,6 @@
 """Check the package against an in-memory model of the queue's rules.
 
-- ``state``, ``rules`` and ``actions`` are the model, and the specification. Read them first.
+- ``state``, ``rules``, ``updates`` and ``actions`` are the specification. Read them first.
 - ``machine`` is a Hypothesis state machine that draws random calls.
 - ``game`` makes each call on the model and on the package (``product``), and compares the two.
 - ``previews`` checks that dry runs, previews and advice match what the action then does.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from tests.model.rules import Queue
+from tests.model.updates import UpdatedQueue
 
 
-class OperatedQueue(Queue):
+class OperatedQueue(UpdatedQueue):
     """An action returns what happened to a job, as in the results of ``operations``."""
 
     def redrive(self, jobs):
@@ -49,6 +49,7 @@ class OperatedQueue(Queue):
         job.status, job.attempts, job.is_cancelled_by_parents = "waiting", 0, False
         job.is_unneeded, job.is_released = False, job.has_run
         job.has_run = job.has_turn = job.is_asked_to_stop = job.has_erased_successor = False
+        job.is_retry = job.has_passed_key = False
         job.is_redriven = True
         return "redriven"
 

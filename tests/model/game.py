@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections import Counter
 from copy import deepcopy
-from dataclasses import asdict
+from dataclasses import asdict, fields
 
 from django.utils import timezone
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many, operations
+from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.testing import advance, run_jobs
 from tests.model import previews
@@ -20,7 +21,7 @@ from tests.model.actions import OperatedQueue
 from tests.model.cases import agree
 from tests.model.jobs import JOBS, WEEK, deploy, script
 from tests.model.product import Product
-from tests.model.state import KINDS, Refused, Request
+from tests.model.state import KINDS, Refused, Request, Settings
 
 CALLBACKS = {"on_success": "after", "on_failure": "after_failed", "always": "after_ended"}
 _PROGRESS = ("unfinished", "completed", "dead", "cancelled")
@@ -28,7 +29,10 @@ _PROGRESS = ("unfinished", "completed", "dead", "cancelled")
 
 class Game:
     def __init__(self):
-        self.model = OperatedQueue()
+        self.model = OperatedQueue(
+            # An older revision lacks some.
+            Settings(*(getattr(get_settings(), one.name, one.default) for one in fields(Settings)))
+        )
         self.product = Product()
         #: The id of each job and batch, by name.
         self.ids = {}
@@ -67,6 +71,17 @@ class Game:
         else:
             self.enqueue_many(requests)
 
+    def enqueue_from(self, job, **request):
+        """Have a running job enqueue a job with its own key."""
+        own = self.model.jobs[job]
+        copied = ("kind", "account", "tenant", "idempotency_key")
+        request |= {option: getattr(own, option) for option in copied}
+        declared, arguments = self._using(request)
+        self._compare_handles(
+            [self.model.enqueue_from(own, Request(**request))],
+            [script.variables[own.id].run(declared.enqueue, **arguments)],
+        )
+
     def rename(self):
         """Rename every kind of job with ``former_names``, which changes nothing in the model."""
         self.renames += 1
@@ -101,7 +116,10 @@ class Game:
         expected, handles = self._both(
             lambda: [self.model.enqueue(Request(**one)) for one in requests], call
         )
-        for (outcome, jobs), handle in zip(expected or [], handles or [], strict=True):
+        self._compare_handles(expected or [], handles or [])
+
+    def _compare_handles(self, expected, handles):
+        for (outcome, jobs), handle in zip(expected, handles, strict=True):
             agree("the outcome", outcome, handle.outcome)
             if handle.created:
                 jobs[0].id = self.ids[jobs[0].name] = handle.id

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
 
@@ -19,6 +20,8 @@ class Script:
     ending: str = "succeed"
     saves_checkpoint: bool = False
     seen: dict = field(default_factory=dict)
+    #: The context variables of each handler, to make a call as if from inside it.
+    variables: dict = field(default_factory=dict)
 
 
 script = Script()
@@ -40,6 +43,7 @@ def declare(name, kind, **names):
             "meta": dict(context.meta),
             "parents": parents,
         }
+        script.variables[context.id] = copy_context()
         if script.saves_checkpoint:
             context.save_cursor(amount)
         match script.ending:

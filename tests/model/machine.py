@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from tests.model.game import CALLBACKS, Game
+from tests.model.jobs import JOBS
 from tests.model.state import KINDS, Request
 
 #: The percentage of games that have each feature.
@@ -53,6 +54,9 @@ KEY_THEMES = [
     (["debounced", "throttled"], {"retries", "renames"}),
 ]
 
+#: The features of games 61 to 70 of each hundred.
+CORRECTIONS = {"corrections", "replace", "parents", "delays", "retries", "long attempts"}
+
 #: The ways to apply each action to a filter: see ``previews``.
 WAYS = {
     "redrive": ["command", "bulk_action", "function"],
@@ -91,6 +95,9 @@ class QueueMachine(RuleBasedStateMachine):
         if (self.number - 1) % 100 >= 80:
             self.kinds, features = KEY_THEMES[self.number % len(KEY_THEMES)]
             self.features |= features
+        if (self.number - 1) % 100 // 10 == 6 and hasattr(JOBS["plain"].options, "if_missing"):
+            self.kinds = ["unique_ordered" if self.number % 2 else "unique"] * 2 + ["plain"]
+            self.features |= CORRECTIONS
         if "renames" in self.features:
             # These go by the stored name, as filters do.
             self.features -= {"moves", "pauses"}
@@ -144,6 +151,7 @@ class QueueMachine(RuleBasedStateMachine):
             "resume": model.paused and 8,
             "enqueue_later": has("late maintenance") and waiting and 25,
             "rename": has("renames") and model.jobs and self.game.renames < 4 and 10,
+            "enqueue_from": has("corrections") and self.game.endings and 8,
         }
 
     def depends_on_timing(self):
@@ -166,6 +174,9 @@ class QueueMachine(RuleBasedStateMachine):
     def draw_enqueue_later(self):
         return self.draw_advance() | {"requests": self.draw_bulk(self.draw_request, [1, 1, 3])}
 
+    def draw_enqueue_from(self):
+        return self.draw_finish() | {"amount": next(self.names), "delay": self.pick([0, 1])}
+
     def draw_rename(self):
         return {}
 
@@ -180,7 +191,11 @@ class QueueMachine(RuleBasedStateMachine):
         requests, policies = [], {}
         for _ in range(self.pick(sizes)):
             one = Request(**(request := draw()))
-            policy = one.replace, one.if_started
+            policy = one.replace, one.if_started, one.if_missing
+            # A merged job's expiry counts from its last time.
+            moves = one.replace and one.has_time and self.model.settings.full_replace
+            if moves and any("expires" in other for other in requests):
+                continue
             if policies.setdefault(one.key, policy) == policy:
                 requests.append(request)
         return requests
@@ -214,6 +229,8 @@ class QueueMachine(RuleBasedStateMachine):
             request["replace"] = True
             if self.chance(3 if kind.debounce else 40):
                 request["if_started"] = self.pick(["skip", "skip", "raise", "enqueue"])
+            if request.get("if_started") != "enqueue" and self.chance(25, "corrections"):
+                request["if_missing"] = "skip"
         return request | parents
 
     def draw_parents(self):

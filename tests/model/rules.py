@@ -11,7 +11,8 @@ from tests.model.state import BACKOFF, CONDITIONS, Batch, Job, Period, Refused
 
 
 class Queue:
-    def __init__(self):
+    def __init__(self, settings):
+        self.settings = settings
         self.now = 0
         self.jobs = {}
         self.batches = {}
@@ -38,6 +39,12 @@ class Queue:
 
     def has_expired(self, job):
         return job.expires_at is not None and job.expires_at <= self.now and not job.has_run
+
+    def is_late_retry(self, job):
+        if self.settings.retry_after_expiry or self.successor(job):
+            return False
+        starts_over = job.status == "waiting" and job.is_retry and not job.has_checkpoint
+        return starts_over and job.expires_at is not None and job.expires_at <= self.now
 
     def holders(self, job):
         """Return the jobs that keep this one from being enqueued, redriven or moved."""
@@ -91,8 +98,8 @@ class Queue:
     def enqueue(self, request):
         """Return the outcome, and the jobs of which the caller may get any one."""
         outcome, jobs = self.find_or_write(self.draft(request))
-        job = self.chosen(request, jobs)
-        if request.batch and job.is_unfinished and job.batch != request.batch:
+        job = jobs and self.chosen(request, jobs)
+        if request.batch and job and job.is_unfinished and job.batch != request.batch:
             # The batch would finish without it.
             raise Refused("EnqueueError")
         return outcome, jobs
@@ -107,7 +114,9 @@ class Queue:
         if request.replace and (request.parents or declared.unique_for or not request.key):
             raise Refused("InvalidOption")
         if declared.debounce and (
-            request.if_started or (request.parents and request.idempotency_key)
+            request.if_started
+            or request.if_missing
+            or (request.parents and request.idempotency_key)
         ):
             raise Refused("InvalidOption")
         wait = request.delay
@@ -136,50 +145,6 @@ class Queue:
             return "found", holders
         return "created", [self.write(new)]
 
-    def replace(self, new):
-        duplicates = self.duplicates(new)
-        started = [job for job in duplicates if job.has_started]
-        unstarted = [job for job in duplicates if not job.has_started]
-        # A job can't take the place of one that it waits for.
-        heirs = [job for job in unstarted if not self.waits_for(job, started)]
-        current = [job for job in started if not (self.successor(job) or job.has_erased_successor)]
-        is_protected = new.if_started in {"skip", "raise"} and (current if heirs else started)
-        if is_protected and not unstarted:
-            if new.if_started == "raise":
-                raise Refused("JobAlreadyStarted")
-            return "found", started
-        # Duplicates that were written side by side, with different parents, all have to run.
-        for job in unstarted:
-            self.give_arguments(job, new)
-        if is_protected:
-            return "replaced", heirs or unstarted
-        if heirs:
-            self.supersede(*dict.fromkeys(heirs + unstarted))
-            return "replaced", heirs
-        new.has_shared_key = any(
-            job.status == "running" and not (job.shares_key or self.successor(job))
-            for job in duplicates
-        )
-        self.supersede(self.write(new), *unstarted)
-        return "added" if duplicates else "created", [new]
-
-    def debounce(self, new):
-        for job in self.duplicates(new):
-            if not job.has_started and not job.is_redriven:
-                self.give_arguments(job, new)
-                job.position, job.has_turn = new.position, False
-                if not new.replace:
-                    latest = max(job.created_at + job.declared.debounce_at_most, job.due_at)
-                    job.due_at = min(new.due_at, latest)
-                    job.expires_at = new.expires and job.due_at + new.expires
-                return "replaced", [job]
-        return "created", [self.write(new)]
-
-    def give_arguments(self, job, new):
-        job.account, job.amount = new.account, new.amount
-        if new.group and new.group != job.group:
-            job.group, job.position, job.has_turn = new.group, self.last_position(), False
-
     def write(self, job):
         parents = {*job.parents, *self.outsiders(job.parents)}
         if any((self.jobs | self.batches)[parent].is_deleted for parent in parents):
@@ -200,11 +165,14 @@ class Queue:
         batch = self.batches[name] = Batch(created_at=self.now)
         for member in members:
             _, found = self.find_or_write(replace(member, position=self.last_position()))
-            job = self.chosen(member, found)
-            if job.batch != name:
+            if found and (job := self.chosen(member, found)).batch != name:
                 batch.outsiders.add(job.name)
         for option, request in callbacks.items():
+            if request.if_missing:
+                raise Refused("InvalidOption")
             callback = replace(self.draft(request), is_released=False)
+            if self.settings.inherit_tenant and len({one.tenant for one in members}) == 1:
+                callback.tenant = request.tenant or members[0].tenant
             setattr(callback, option, [*getattr(request, option), name])
             callback.shares_key = not callback.is_throttled
             # A batch of the same jobs is the same condition, so submitting it twice is harmless.
@@ -282,7 +250,7 @@ class Queue:
         """Do what happens by itself, soon after any call."""
         self.judge_dependents()
         for job in self.unfinished():
-            if self.has_expired(job):
+            if self.has_expired(job) or self.is_late_retry(job):
                 self.end(job, "cancelled")
             elif self.successor(job) and job.status == "waiting" and not job.declared.debounce:
                 self.hand_over(job)
@@ -338,7 +306,11 @@ class Queue:
         job.attempts += 1
 
     def finish(self, job, ending):
-        if ending == "succeed" and not job.is_asked_to_stop:
+        job.is_retry = ending != "snooze"
+        # No handler looks at is_cancelled.
+        is_superseded = self.successor(job) or job.has_erased_successor
+        stands = self.settings.exact_outcomes and not is_superseded
+        if ending == "succeed" and (stands or not job.is_asked_to_stop):
             self.end(job, "completed")
         elif self.successor(job):
             self.hand_over(job)

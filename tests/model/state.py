@@ -24,6 +24,17 @@ class Kind:
     group_by: str | None = None
 
 
+@dataclass(frozen=True)
+class Settings:
+    """The values of ``PGJOBS`` that change the rules."""
+
+    inherit_tenant: bool = False
+    full_replace: bool = False
+    unique_next_run: bool = False
+    exact_outcomes: bool = False
+    retry_after_expiry: bool = True
+
+
 KINDS = {
     "plain": Kind(),
     "unique": Kind(unique_by="account"),
@@ -52,6 +63,7 @@ class Request:
     idempotency_key: str | None = None
     replace: bool = False
     if_started: str | None = None
+    if_missing: str | None = None
     group: str | None = None
     batch: int | None = None
     after: tuple[int, ...] = ()
@@ -75,6 +87,10 @@ class Request:
             return None
         key = self.idempotency_key or (self.declared.unique_by and f"account={self.account}")
         return key and (self.tenant, self.kind, key)
+
+    @property
+    def has_time(self):
+        return (self.delay, self.at) != (None, None)
 
     @property
     def is_throttled(self):
@@ -117,10 +133,14 @@ class Job(Request):
     conditions: set
     #: Whether it can exist beside duplicates: see ``Queue.holders``.
     shares_key: bool = False
-    #: Whether ``replace`` wrote it while the holder of its key was running.
+    #: Whether it shared its key with a running job, or with its own next run.
     has_shared_key: bool = False
     #: Whether its successor was erased during this attempt, which is still its last.
     has_erased_successor: bool = False
+    #: Whether it has enqueued its next run, which took over its key.
+    has_passed_key: bool = False
+    #: Whether its last attempt has failed.
+    is_retry: bool = False
     is_redriven: bool = False
     is_asked_to_stop: bool = False
     is_erased: bool = False

@@ -252,7 +252,7 @@ class JobScript(Script):
             super().go_on()
 
     async def run_step(self, key, name, function, *, atomic, max_attempts=0, slow=False):
-        is_late = self.context.is_stopping or self.context.is_cancelled
+        is_late = self.context.is_stopping or self.context._stop_reason
 
         def call():
             if is_late:

@@ -1,0 +1,102 @@
+"""The rules for enqueues that update or continue the work of a key.
+
+``replace`` acts on the work. A job that hasn't started gets the new arguments, and the time and
+expiry that the call names. One that has started is superseded by a new job, which waits for the
+same parents. With ``if_missing="skip"``, no job is ever written. Without ``FULL_REPLACE``, only
+the arguments carry over. A job's next run is no correction, so it supersedes nothing.
+"""
+
+from __future__ import annotations
+
+from tests.model.rules import Queue
+from tests.model.state import CONDITIONS, Refused
+
+
+class UpdatedQueue(Queue):
+    def replace(self, new):
+        duplicates = self.duplicates(new)
+        if new.if_missing and not duplicates:
+            return "missing", []
+        started = [job for job in duplicates if job.has_started]
+        unstarted = [job for job in duplicates if not job.has_started]
+        # A job can't take the place of one that it waits for.
+        heirs = [job for job in unstarted if not self.waits_for(job, started)]
+        current = [job for job in started if not (self.successor(job) or job.has_erased_successor)]
+        yields = new.if_missing or new.if_started in {"skip", "raise"}
+        is_protected = yields and (current if heirs else started)
+        if is_protected and not unstarted:
+            if new.if_started == "raise":
+                raise Refused("JobAlreadyStarted")
+            return "found", started
+        # Duplicates that were written side by side, with different parents, all have to run.
+        for job in unstarted:
+            self.give_arguments(job, new)
+        if is_protected:
+            return "replaced", heirs or unstarted
+        if heirs:
+            self.supersede(*dict.fromkeys(heirs + unstarted))
+            return "replaced", heirs
+        new.has_shared_key = any(
+            job.status == "running"
+            and not (job.shares_key or job.has_passed_key or self.successor(job))
+            for job in duplicates
+        )
+        self.supersede(self.write(new), *unstarted)
+        if self.settings.full_replace:
+            self.inherit_parents(new, started)
+        return "added" if duplicates else "created", [new]
+
+    def debounce(self, new):
+        for job in self.duplicates(new):
+            if not job.has_started and not job.is_redriven:
+                self.give_arguments(job, new)
+                job.position, job.has_turn = new.position, False
+                if not new.replace:
+                    latest = max(job.created_at + job.declared.debounce_at_most, job.due_at)
+                    job.due_at = min(new.due_at, latest)
+                    job.expires_at = new.expires and job.due_at + new.expires
+                return "replaced", [job]
+        return "created", [self.write(new)]
+
+    def give_arguments(self, job, new):
+        job.account, job.amount = new.account, new.amount
+        if new.group and new.group != job.group:
+            job.group, job.position, job.has_turn = new.group, self.last_position(), False
+        if new.replace and self.settings.full_replace:
+            if new.has_time:
+                job.due_at = new.due_at
+                job.has_turn &= job.due_at <= self.now
+            if new.expires:
+                job.expires_at = job.due_at + new.expires
+
+    def inherit_parents(self, new, started):
+        """Except for those that would wait for the new job, or have succeeded and are gone."""
+        own = [new, *started]
+        for job in reversed(started):
+            for option in CONDITIONS:
+                for name in getattr(job, option):
+                    parents, parent = self.expand([name]), self.jobs.get(name)
+                    is_cycle = any(
+                        one.is_unfinished and (one in own or self.waits_for(one, own))
+                        for one in parents
+                    )
+                    is_gone = parent and parent.is_deleted and parent.status == "completed"
+                    is_met = is_gone and option != "after_failed"
+                    if not (is_cycle or is_met or name in new.parents):
+                        setattr(new, option, [*getattr(new, option), name])
+                        new.is_released = False
+
+    def enqueue_from(self, job, request):
+        """A running job enqueues other arguments. It isn't its own duplicate."""
+        outcome, jobs = self.enqueue(request)
+        is_own = outcome == "found" and self.chosen(request, jobs) is job
+        is_outdated = self.successor(job) or job.has_erased_successor
+        if (
+            not (is_own and self.settings.unique_next_run)
+            or is_outdated
+            or job.declared.unique_for
+        ):
+            return outcome, jobs
+        new = self.write(self.draft(request))
+        new.has_shared_key = job.has_shared_key = job.has_passed_key = True
+        return "created", [new]
