@@ -6,7 +6,7 @@ GRANT SELECT ON enqueue_quotas TO :"producer";
 GRANT SELECT (finished_at) ON job_attempts TO :"producer";
 GRANT SELECT (id, outsiders, purged, is_closed), INSERT (name), UPDATE (outsiders) ON job_batches TO :"producer";
 GRANT SELECT (job_id) ON job_cursors TO :"producer";
-GRANT SELECT (job_id, parent_id, is_batch), INSERT (job_id, parent_id, is_batch, wants) ON job_dependencies TO :"producer";
+GRANT SELECT (job_id, parent_id, is_batch, wants, status, fingerprint), INSERT (job_id, parent_id, is_batch, wants, status, fingerprint) ON job_dependencies TO :"producer";
 GRANT SELECT, INSERT, UPDATE (job_id, taken_at, expires_at) ON job_keys TO :"producer";
 GRANT SELECT, INSERT (gate, job_id), UPDATE (place), DELETE ON job_places TO :"producer";
 GRANT SELECT (heartbeat_at, channel, idle_queues) ON job_workers TO :"producer";

@@ -16,6 +16,7 @@ from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_one, enqueue_or_find
 from .links import check_members
 from .throttle import RESERVED
+from .unapplied import warn_unapplied
 from .unique import as_callback, is_throttled
 
 
@@ -24,6 +25,8 @@ def write_batch(
 ) -> Batch:
     """Insert all of a batch or nothing. Each callback comes with the outcome that it wants."""
     connection = connections[get_settings().database]
+    for job_name in {row.job_name for row in rows if row.batch_id}:
+        warn_unapplied(job_name, "batch", "enqueue_batch() puts its jobs in the new batch.")
     with transaction.atomic(using=connection.alias):
         batch = Batch(insert_batch(connection, name=name))
         rows = [replace(row, batch_id=batch.id, new_batch_id=batch.id) for row in rows]
@@ -35,7 +38,7 @@ def write_batch(
             if is_throttled(row, [*row.dependencies, parent])
         }
         enqueued = enqueue_or_find(rows, list(reservations.values()))
-        members = enqueued[: len(rows)]
+        members = [one for one in enqueued[: len(rows)] if one.outcome != "missing"]
         holders = dict(zip(reservations, enqueued[len(rows) :], strict=True))
         # An existing job that holds a member's key is in another batch or in none.
         others = {member.id for member in members if not member.created}

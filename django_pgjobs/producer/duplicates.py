@@ -19,7 +19,7 @@ def supersedes(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
         return True
     if waiting(duplicates):
         return all(other.is_superseded for other in under_way(duplicates))
-    return not started(duplicates)
+    return job.may_create and not started(duplicates)
 
 
 def adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:

@@ -36,6 +36,7 @@ from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order
 from .mistakes import warn_if_absorbed
+from .next_runs import may_be_next_run
 from .options import EnqueueOptions, aware
 from .privileges import has_insert_functions
 from .quotas import check_quotas
@@ -97,6 +98,7 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
+    job.may_be_next_run = conf.unique_next_run and may_be_next_run(job, definition, arguments)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
@@ -136,7 +138,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
         django.db.OperationalError: a serialization failure. At REPEATABLE READ a key may be
             taken by a job that the transaction cannot see.
     """
-    if job.is_linked or job.key_policy:
+    if job.is_linked or job.key_policy or job.may_be_next_run:
         # These need several statements in one transaction.
         return enqueue_all([job])[0]
     if not get_settings().shards:

@@ -19,6 +19,8 @@ from .enqueued import EnqueuedJob, handle_of
 from .former_names import find_renamed, former_gates
 from .key_order import ContendedKeyError
 from .links import link_jobs
+from .next_runs import is_next_run, pass_key_after_commit
+from .succession import disown_cancelled
 from .waking import wake_for
 
 logger = logging.getLogger("django_pgjobs")
@@ -40,7 +42,7 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list
     """
     if not jobs:
         return []
-    enqueued = _find_or_insert(connection, jobs)
+    jobs, enqueued = _add_next_run(connection, jobs, _find_live_or_insert(connection, jobs))
     rely_on_existing(connection, enqueued, jobs)
     pairs = zip(enqueued, jobs, strict=True)
     linked = [
@@ -61,6 +63,35 @@ def rely_on_existing(
     pairs = zip(enqueued, jobs, strict=True)
     if found := [(one.id, job.meta) for one, job in pairs if not one.created and one.id]:
         record_needs(connection, found)
+
+
+def _add_next_run(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], enqueued: list[EnqueuedJob]
+) -> tuple[Sequence[NewJob], list[EnqueuedJob]]:
+    """Insert the caller's next run, if there is one. Return the jobs as written, and handles."""
+    for index, job in enumerate(jobs):
+        if job.may_be_next_run and is_next_run(connection, job, own_id := enqueued[index].id):
+            (new,) = _insert(connection, [sharing(job)])
+            pass_key_after_commit(connection, job, own_id, new.id)
+            found = handle_of(new.id, job, "found")
+            enqueued = [found if one.id == own_id else one for one in enqueued]
+            enqueued[index] = new
+            return [*jobs[:index], sharing(job), *jobs[index + 1 :]], enqueued
+    return jobs, enqueued
+
+
+def _find_live_or_insert(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> list[EnqueuedJob]:
+    """Like ``_find_or_insert``, but pass over the holders that are about to be cancelled."""
+    enqueued = _find_or_insert(connection, jobs)
+    if holders := {one.id for one in enqueued if not one.created}:
+        holders -= {one.id for one in enqueued if one.created}
+    if gone := set(disown_cancelled(connection, holders, may_wait=len(jobs) == 1)):
+        left = [job for job, one in zip(jobs, enqueued, strict=True) if one.id in gone]
+        again = iter(_find_live_or_insert(connection, left))
+        return [next(again) if one.id in gone else one for one in enqueued]
+    return enqueued
 
 
 def _find_or_insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

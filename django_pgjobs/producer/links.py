@@ -74,7 +74,7 @@ def check_members(connection: BaseDatabaseWrapper, found: Sequence[tuple[JobId, 
 def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
     batches: dict[int, list[JobId]] = defaultdict(list)
     for job_id, job in jobs:
-        if job.batch_id is not None:
+        if job_id and job.batch_id is not None:
             batches[job.batch_id].append(job_id)
     return batches
 

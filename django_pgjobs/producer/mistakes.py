@@ -52,6 +52,8 @@ def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
                 "To run again later, raise Snooze(delay)%s.",
                 job_id,
                 job.job_name,
-                "" if policy else ", or enqueue with using(replace=True)",
+                ""
+                if policy
+                else ", or enqueue with using(replace=True). See also UNIQUE_NEXT_RUN",
             )
             return

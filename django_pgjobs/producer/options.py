@@ -58,6 +58,7 @@ _INSTANT: Final = re.compile(
 
 Parent: TypeAlias = "EnqueuedJob | Batch | int"
 IfStarted: TypeAlias = Literal["enqueue", "skip", "raise"]
+IfMissing: TypeAlias = Literal["enqueue", "skip"]
 
 
 class EnqueueValues(TypedDict, total=False):
@@ -72,6 +73,7 @@ class EnqueueValues(TypedDict, total=False):
     idempotency_key: str | None
     replace: bool
     if_started: IfStarted | None
+    if_missing: IfMissing | None
     group: str | None
     batch: Batch | int | None
     after: Parent | Iterable[Parent] | None
@@ -97,10 +99,12 @@ class EnqueueOptions:
             result of ``PGJOBS["CURRENT_TENANT"]``.
         idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
-        replace: if the job with the same key has not started, it gets these arguments and keeps
-            its time and dependencies.
+        replace: if the job with the same key has not started, it gets these arguments. With
+            ``PGJOBS["FULL_REPLACE"]``, it also gets the time and expiry that you pass.
         if_started: what ``replace`` does if that job has started: ``"enqueue"`` another one (the
             default), ``"skip"`` this one, or ``"raise"`` JobAlreadyStarted.
+        if_missing: what ``replace`` does if no unfinished job has the key: ``"enqueue"`` one (the
+            default), or ``"skip"``, which never writes a job, not even beside a started one.
         group: a tenant's jobs with the same group run one at a time, whatever their names, in the
             order in which they were committed.
         batch: the batch to add it to; see ``enqueue_batch``.
@@ -125,6 +129,7 @@ class EnqueueOptions:
     idempotency_key: str | None = None
     replace: bool = False
     if_started: IfStarted | None = None
+    if_missing: IfMissing | None = None
     group: str | None = None
     batch: int | None = None
     after: tuple[Dependency, ...] = ()
@@ -261,11 +266,16 @@ def _problems(options: EnqueueOptions) -> list[str]:
 
 
 def _replace_problems(options: EnqueueOptions) -> list[str]:
-    if options.if_started is None:
+    if options.if_started is None and options.if_missing is None:
         return []
-    if options.if_started not in get_args(IfStarted):
+    if options.if_started not in (None, *get_args(IfStarted)):
         return [f"if_started must be 'enqueue', 'skip' or 'raise', not {options.if_started!r}."]
-    return [] if options.replace else ["if_started has no effect without replace=True."]
+    if options.if_missing not in (None, *get_args(IfMissing)):
+        return [f"if_missing must be 'enqueue' or 'skip', not {short_repr(options.if_missing)}."]
+    if (options.if_missing, options.if_started) == ("skip", "enqueue"):
+        return ["if_missing='skip' never writes a job, so if_started must be 'skip' or 'raise'."]
+    name = "if_started" if options.if_started else "if_missing"
+    return [] if options.replace else [f"{name} has no effect without replace=True."]
 
 
 def _parent_problems(options: EnqueueOptions) -> list[str]:

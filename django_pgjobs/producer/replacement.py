@@ -65,6 +65,7 @@ from .enqueued import EnqueuedJob, handle_of
 from .former_names import aliases_of, with_aliases
 from .inserting import insert_jobs, sharing
 from .key_order import ContendedKeyError, await_keys, giving_way, in_key_order
+from .succession import take_over
 from .waking import wake_queues
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
@@ -179,6 +180,7 @@ def _attempt(
     duplicates = _find_settled(search, jobs)
     free = {i: job for i, job in enumerate(jobs) if takes_free_key(job, duplicates.get(i, ()))}
     taken = {index: some for index, some in duplicates.items() if are_relevant(some)}
+    taken |= {i: () for i, job in enumerate(jobs) if not (job.may_create or i in taken)}
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     unlocked = [index for index in taken if not holders(to_change(jobs[index], taken[index]))]
     # No open replace has added a job beside a holder that is still waiting. For a free key that is
@@ -203,6 +205,9 @@ def _attempt(
         if latest := [i for i in taken if i not in free and supersedes(jobs[i], taken[i])]:
             with giving_way(connection) if len(jobs) > 1 else nullcontext():
                 _record(connection, [_latest(jobs[i], found[i], taken[i]) for i in latest])
+        for index, some in taken.items():
+            if supersedes(jobs[index], some):
+                take_over(connection, found[index], some)
     return [found[index] for index in range(len(jobs))]
 
 
@@ -295,8 +300,8 @@ def _resolve(
     running: list[JobId] = []
     for index, some in duplicates.items():
         job = jobs[index]
-        if blockers := yields_to(job, some):
-            found[index] = _leave_started(job, blockers[0].id)
+        if (blockers := yields_to(job, some)) or not (job.may_create or unstarted(some)):
+            found[index] = _leave_alone(job, blockers)
             continue
         changes |= {other.id: job for other in unstarted(some)}
         outdated += [other for other in to_change(job, some) if other.id not in changes]
@@ -360,7 +365,10 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
     transaction.on_commit(take_key, using=connection.alias, robust=True)
 
 
-def _leave_started(job: NewJob, job_id: JobId) -> EnqueuedJob:
+def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
+    if not blockers:
+        return handle_of(JobId(0), job, "missing")
+    job_id = blockers[0].id
     if if_started(job) == "raise":
         raise JobAlreadyStarted(
             f"Job {job_id} ({job.job_name}) has already started, so it was not replaced.",

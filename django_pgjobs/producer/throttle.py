@@ -16,6 +16,7 @@ from .enqueued import EnqueuedJob, handle_of
 from .former_names import find_renamed
 from .inserting import insert_jobs
 from .key_order import ContendedKeyError, in_key_order
+from .succession import disown_cancelled
 
 #: How far before an enqueue to search the history: a naive datetime may be an hour off.
 _MARGIN: Final = timedelta(days=1)
@@ -43,6 +44,11 @@ def _attempt(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
 ) -> list[EnqueuedJob]:
     holders = take_keys(connection, jobs, released=released)
+    ids = [one.job_id for one in holders if one.job_id]
+    if disowned := disown_cancelled(connection, ids, may_wait=len(jobs) == 1):
+        if len(jobs) > 1:
+            raise ContendedKeyError
+        holders = take_keys(connection, jobs, released=released + disowned)
     # A dead or cancelled job must not keep a new one from trying.
     gone = _released(connection, holders)
     released += gone

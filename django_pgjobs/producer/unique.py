@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_in
 from ..definitions.definition import JobDefinition
 from ..definitions.gates.keys import shortened
@@ -22,6 +23,7 @@ from .meta import meta_with_order
 from .options import EnqueueOptions
 from .replacement import check_snapshot, enqueue_or_replace
 from .throttle import enqueue_throttled
+from .unapplied import given_options, warn_if_kept, warn_unapplied
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -47,6 +49,8 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
         job.delay = definition.debounce
     if options.replace:
         job.key_policy = _policy_of_replace(job, definition, options)
+    if job.key_policy:
+        job.given = given_options(options)
 
 
 def _policy_of_replace(
@@ -63,22 +67,37 @@ def _policy_of_replace(
             f"{definition.name} has unique_for, so it can't be replaced: the job that holds the "
             "key may have finished."
         )
-    if policy and options.if_started:
+    if policy and (options.if_started or options.if_missing):
         raise InvalidOption(
             f"{definition.name} is debounced, so a job that has started is always followed by "
-            "another one. Remove if_started."
+            "another one. Remove if_started and if_missing."
         )
+    is_full = get_settings().full_replace
     return replace(
         policy or KeyPolicy(),
         replaces=True,
         postpones=False,
-        if_started=options.if_started or "enqueue",
+        at_most=None,
+        if_started=options.if_started or options.if_missing or "enqueue",
+        may_create=options.if_missing != "skip",
+        sets_time=is_full and (options.at, options.delay) != (None, None),
+        sets_expiry=is_full and options.expires is not None,
     )
 
 
 def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
-    """Return a job that waits for a batch. A batch with the same members is the same parent."""
-    callback = replace(job, dependencies=(*job.dependencies, batch))
+    """Return a job that waits for a batch. A batch with the same members is the same parent.
+
+    Raises:
+        InvalidOption: the job may only change another one.
+    """
+    if not job.may_create:
+        raise InvalidOption(f"{job.job_name} has if_missing='skip', so it can't be a callback.")
+    if job.key_policy and job.key_policy.replaces and not job.key_policy.postpones:
+        warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
+    if job.is_debounced and "idempotency_key" in (job.given or ()):
+        warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
+    callback = replace(job, dependencies=(*job.dependencies, batch), may_be_next_run=False)
     if job.idempotency_key:
         members = [replace(batch, parent_id=member_id) for member_id in member_ids]
         _key_by_parents(callback, [*job.dependencies, *(members or [batch])])
@@ -140,10 +159,12 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     ruled = {key: job for key, job in merged.items() if job.key_policy}
     rely_on_existing(connection, [found[key] for key in ruled], list(ruled.values()))
     first = {key: index for index, key in reversed(list(enumerate(keys)))}
-    return [
+    handles = [
         _handle(found[key], job, is_first=first[key] == index)
         for index, (key, job) in enumerate(zip(keys, jobs, strict=True))
     ]
+    warn_if_kept(connection, zip(jobs, handles, strict=True))
+    return handles
 
 
 def _enqueue_dependents(
@@ -163,32 +184,38 @@ def _writer_of(job: NewJob) -> Attempt:
 
 def _merge(first: NewJob, later: NewJob) -> NewJob:
     """Return one job that has the effect of enqueueing two with the same key."""
+    if first.may_create != later.may_create:
+        raise InvalidOption(
+            f"Two jobs of {first.job_name} have the same key, but only one has if_missing='skip'. "
+            "Enqueue them in separate calls."
+        )
     if later.key_policy is None or not later.key_policy.replaces:
         return first
-    if later.key_policy.postpones:
-        first = replace(
-            first,
-            scheduled_at=later.scheduled_at,
-            delay=later.delay,
-            expires_at=later.expires_at,
-            expires_in=later.expires_in,
-            key_policy=later.key_policy,
-        )
+    if later.sets_time:
+        first = replace(first, scheduled_at=later.scheduled_at, delay=later.delay)
+    if later.sets_expiry:
+        first = replace(first, expires_at=later.expires_at, expires_in=later.expires_in)
     # The first request that doesn't skip a started job decides about it.
     policy = first.key_policy
+    if policy is None or policy.if_started == "skip" or later.key_policy.postpones:
+        policy = later.key_policy
     return replace(
         first,
         payload=later.payload,
         payload_version=later.payload_version,
         meta=meta_with_order(first.meta, order_in(later.meta)),
         group_key=later.group_key or first.group_key,
-        key_policy=policy if policy and policy.if_started != "skip" else later.key_policy,
+        key_policy=replace(
+            policy,
+            sets_time=first.sets_time or later.sets_time,
+            sets_expiry=first.sets_expiry or later.sets_expiry,
+        ),
     )
 
 
 def _handle(merged: EnqueuedJob, job: NewJob, *, is_first: bool) -> EnqueuedJob:
     """Return the handle of one of the jobs that were merged."""
-    if is_first and merged.created:
+    if (is_first and merged.created) or merged.outcome == "missing":
         return merged
     replaces = job.key_policy and job.key_policy.replaces and merged.outcome != "found"
     return handle_of(merged.id, job, "replaced" if replaces else "found")

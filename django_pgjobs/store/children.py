@@ -43,6 +43,11 @@ def check_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Jo
     return dict(run(connection, "children/check_children", {"ids": bigints(ids)}))
 
 
+def is_withdrawn(connection: Executor, job_id: int) -> bool:
+    """Return whether a workflow must start no further step. See sql/children/is_withdrawn.sql."""
+    return any(fetch_values(connection, "children/is_withdrawn", {"id": job_id}))
+
+
 def schedule_sweeps(
     connection: Executor, ids: Iterable[JobId] = (), *, delay: timedelta = timedelta(0)
 ) -> None:

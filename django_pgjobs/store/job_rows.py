@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from ..job_columns import ENQUEUED, fields_of
 from .execute import FenceToken, JobId
@@ -38,6 +38,9 @@ class KeyPolicy:
         at_most: the longest that it can be postponed, counted from its enqueue.
         is_until_begun: a job releases its key when it starts.
         if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
+        may_create: False if the job is never inserted.
+        sets_time: the job that it replaces gets the new start time, even without ``postpones``.
+        sets_expiry: likewise for the expiry.
     """
 
     period: timedelta = timedelta(0)
@@ -46,6 +49,9 @@ class KeyPolicy:
     at_most: timedelta | None = None
     is_until_begun: bool = False
     if_started: str = "enqueue"
+    may_create: bool = True
+    sets_time: bool = False
+    sets_expiry: bool = False
 
 
 # Not frozen: that doubles the construction time, and a bulk insert makes thousands.
@@ -79,6 +85,25 @@ class NewJob:
     new_batch_id: int | None = None
     #: Only its ``unique_for`` key is taken. The same call inserts the job later.
     is_reservation: bool = False
+    #: It is inserted even if the job that enqueues it holds its key.
+    may_be_next_run: bool = False
+    #: With a key policy, the options to warn about if they aren't applied.
+    given: Mapping[str, Any] | None = field(default=None, repr=False)
+
+    @property
+    def may_create(self) -> bool:
+        """False if it may only change an existing job."""
+        return self.key_policy is None or self.key_policy.may_create
+
+    @property
+    def sets_time(self) -> bool:
+        """True if a job that gets its arguments also gets its start time."""
+        return (policy := self.key_policy) is not None and (policy.postpones or policy.sets_time)
+
+    @property
+    def sets_expiry(self) -> bool:
+        """True if a job that gets its arguments also gets its expiry."""
+        return (policy := self.key_policy) is not None and (policy.postpones or policy.sets_expiry)
 
     @property
     def is_debounced(self) -> bool:

@@ -83,6 +83,23 @@ class Outdated:
     group_key: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class StoredOptions:
+    """The options of an unfinished job that a producer may read."""
+
+    id: JobId
+    queue: str
+    priority: int
+    scheduled_at: datetime
+    expires_at: datetime | None
+    meta: str | None = field(repr=False)
+
+
+def read_options(connection: Executor, ids: Iterable[JobId]) -> list[StoredOptions]:
+    """Return the options of unfinished jobs. See sql/keys/read_options.sql."""
+    return fetch_rows(connection, "keys/read_options", {"ids": bigints(ids)}, StoredOptions)
+
+
 def share_keys(
     connection: Executor,
     jobs: Mapping[JobId, NewJob],
@@ -129,6 +146,24 @@ def find_expired(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
 def release_keys(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     """Free the keys of expired jobs; return those changed. See sql/keys/release_keys.sql."""
     return fetch_values(connection, "keys/release_keys", {"ids": bigints(ids)})
+
+
+def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Free the keys of locked jobs. See sql/keys/give_up_keys.sql."""
+    execute(connection, "keys/give_up_keys", {"ids": bigints(ids)})
+
+
+def list_parent_ids(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return what these jobs depend on. See sql/keys/list_parent_ids.sql."""
+    return fetch_values(connection, "keys/list_parent_ids", {"ids": bigints(ids)})
+
+
+def inherit_parents(
+    connection: Executor, job_id: JobId, old_ids: Iterable[JobId], parent_ids: Iterable[JobId]
+) -> list[str]:
+    """Copy dependencies to a new job; return its gate. See sql/keys/inherit_parents.sql."""
+    params = {"id": job_id, "old_ids": bigints(old_ids), "parent_ids": bigints(parent_ids)}
+    return fetch_values(connection, "keys/inherit_parents", params)
 
 
 def find_followers(
@@ -214,7 +249,8 @@ def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[
         "expires_at": [job.expires_at for job in jobs],
         "expires_in": [job.expires_in for job in jobs],
         "group_keys": [job.group_key for job in jobs],
-        "postpones": [policy.postpones for policy in _policies(jobs)],
+        "postpones": [job.sets_time for job in jobs],
+        "sets_expiry": [job.sets_expiry for job in jobs],
         "at_most": [policy.at_most for policy in _policies(jobs)],
         "debounce_gates": [key_gate(job) if job.is_debounced else None for job in jobs],
     }

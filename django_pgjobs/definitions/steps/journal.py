@@ -37,6 +37,7 @@ from .branches import Branches, Deferred
 from .failures import rebuild
 from .records import Records, enclosing_step
 from .values import FAILED, name_problem
+from .withdrawal import is_withdrawn
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
@@ -364,7 +365,7 @@ class Journal(Records):
         context = self.context
         if _may_defer.get() and self._past:
             raise Deferred
-        if self._cancel_requested or context.is_cancelled:
+        if self._cancel_requested or context.is_cancelled or is_withdrawn(self):
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
         self.check_time()
         if self._size >= MAX_BYTES:

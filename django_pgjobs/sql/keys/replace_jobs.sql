@@ -9,7 +9,8 @@
 -- expires_at        timestamptz[]  null for expires_in
 -- expires_in        interval[]     null for never; counted from the scheduled time
 -- group_keys        text[]         null: the job stays where it is
--- postpones         boolean[]      whether the time and the expiry change too
+-- postpones         boolean[]      whether the time changes too
+-- sets_expiry       boolean[]      whether the expiry does
 -- at_most           interval[]     the job starts this long after its enqueue, however often it is postponed;
 --                                  null for no bound
 -- debounce_gates    text[]         of the key of a debounced job; null for others
@@ -36,6 +37,7 @@ WITH given AS MATERIALIZED (
         wanted.expires_at,
         wanted.expires_in,
         wanted.postpones,
+        wanted.sets_expiry,
         wanted.debounce_gate,
         coalesce(wanted.group_key, job.group_key) AS group_key,
         @group_gate(job.tenant_id, job.group_key) AS old_group,
@@ -53,6 +55,7 @@ WITH given AS MATERIALIZED (
         %(expires_in)s::interval[],
         %(group_keys)s::text[],
         %(postpones)s::boolean[],
+        %(sets_expiry)s::boolean[],
         %(at_most)s::interval[],
         %(debounce_gates)s::text[]
     ) AS wanted (
@@ -66,6 +69,7 @@ WITH given AS MATERIALIZED (
         expires_in,
         group_key,
         postpones,
+        sets_expiry,
         at_most,
         debounce_gate
     )
@@ -93,7 +97,7 @@ changed AS (
         END,
         scheduled_at = given.scheduled_at,
         expires_at = CASE
-            WHEN given.postpones THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)
+            WHEN given.sets_expiry THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)
             ELSE job.expires_at
         END,
         group_key = given.group_key,
@@ -127,6 +131,19 @@ left_places AS (
             ORDER BY own.place DESC
             LIMIT 1
         )
+),
+-- A postponed job gives up its group's turn, as in reschedule_jobs.
+passed_over AS (
+    UPDATE job_places
+    SET place = -job_places.place
+    FROM given
+    WHERE given.debounce_gate IS NULL
+        AND given.old_group = given.new_group
+        AND given.postpones
+        AND given.scheduled_at > statement_timestamp()
+        AND job_places.gate = given.old_group
+        AND job_places.job_id = given.id
+        AND job_places.place < 0
 ),
 joined_groups AS (
     INSERT INTO job_places (gate, job_id)

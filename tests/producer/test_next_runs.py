@@ -1,0 +1,97 @@
+"""With ``UNIQUE_NEXT_RUN``, a unique job can enqueue its own next run."""
+
+from __future__ import annotations
+
+import pytest
+from django.contrib.auth.models import Group
+from django.db import connection
+from django.db.models.signals import post_save
+
+from django_pgjobs import JobContext, enqueue_many
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import advance, run_jobs
+from tests.producer.test_full_replace import from_outside
+
+pytestmark = pytest.mark.usefixtures("tables")
+
+
+@pytest.fixture(autouse=True)
+def next_runs(settings):
+    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True}
+
+
+def test_a_crawler_runs_each_page_once(declare):
+    pages = []
+
+    @declare(unique_by=[])
+    def crawl(page: int = 1) -> None:
+        pages.append(page)
+        if page < 4:
+            enqueue_many([crawl.prepare(page + 1)] * 2)
+            crawl.enqueue(page + 1)
+
+    crawl.enqueue()
+    run_jobs()
+
+    assert pages == [1, 2, 3, 4]
+
+
+def test_a_job_keeps_its_retries_and_its_next_run_holds_the_key(declare):
+    ids = []
+
+    @declare(unique_by=[], backoff=60)
+    def poll(context: JobContext) -> None:
+        ids.append(poll.using(delay="1d").enqueue().id)
+        if context.attempt == 1:
+            raise ConnectionError
+
+    first = poll.enqueue()
+    run_jobs(raise_errors=False)
+    advance("1h")
+    run_jobs()
+
+    assert first.status == "completed"
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pgjobs_enqueue(%s, idempotency_key => '*')", [poll.name])
+        assert [*ids, poll.enqueue().id, *cursor.fetchone()] == [ActiveJob.objects.get().pk] * 4
+
+
+@pytest.mark.parametrize("options", [{}, {"delay": 0}, {"at": "2020-01-01T00:00Z"}])
+def test_the_same_work_at_once_is_a_duplicate(declare, options):
+    @declare(unique_by=[])
+    def sync(page: int = 1) -> None:
+        sync.using(**options).enqueue(1)
+
+    sync.enqueue()
+
+    assert len(run_jobs(max_jobs=3)) == 1
+
+
+def test_a_post_save_receiver_does_not_loop(declare):
+    @declare(unique_by=[])
+    def sync(version: int) -> None:
+        Group.objects.create(name="saved").delete()
+
+    def receiver(instance, **kwargs):
+        sync.using(delay=5).enqueue(instance.pk)
+
+    sync.enqueue(0)
+    post_save.connect(receiver, Group)
+    try:
+        run_jobs()
+    finally:
+        post_save.disconnect(receiver, Group)
+
+    assert not ActiveJob.objects.exists()
+
+
+def test_a_superseded_job_has_no_next_run(declare):
+    @declare(unique_by=[])
+    def crawl(page: int) -> None:
+        from_outside(crawl.using(replace=True), 100).cancel()
+        crawl.enqueue(page + 1)
+
+    crawl.enqueue(1)
+    run_jobs(max_jobs=1)
+
+    assert not ActiveJob.objects.exists()

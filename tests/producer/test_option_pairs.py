@@ -1,0 +1,130 @@
+"""Each option of each pair is applied, refused or named in a warning."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from itertools import combinations, count
+
+import pytest
+from django.db import connection, transaction
+from django.utils import timezone
+
+from django_pgjobs import enqueue_batch, enqueue_many
+from django_pgjobs.exceptions import EnqueueError, InvalidOption
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.producer.options import EnqueueValues
+from tests.app.jobs import noop
+
+pytestmark = pytest.mark.usefixtures("tables")
+
+ATTEMPTS = count(100)
+AT, EXPIRY = datetime(2100, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
+
+
+def waits_for(row, parent):
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT parent_id FROM job_dependencies WHERE job_id = %s", [row.pk])
+        return (parent.id,) in cursor.fetchall()
+
+
+#: For each option, its value or a function that returns it, and whether a row has it.
+OPTIONS = {
+    "queue": ("other", lambda row, value: row.queue_name == value),
+    "priority": (5, lambda row, value: row.priority == value),
+    "max_attempts": (9, lambda row, value: row.max_attempts == value),
+    "delay": ("9d", lambda row, _: row.scheduled_at > timezone.now() + timedelta(days=8)),
+    "at": (AT, lambda row, value: row.scheduled_at == value),
+    "expires": (EXPIRY, lambda row, value: row.expires_at == value),
+    "tenant": (7, lambda row, value: row.tenant_id == value),
+    "group": ("line", lambda row, value: row.group_key == value),
+    "tags": (["tag"], lambda row, value: (row.meta or {}).get("tags") == value),
+    "meta": ({"a": 1}, lambda row, value: (row.meta or {}).get("data") == value),
+    "idempotency_key": (
+        "key",
+        lambda row, value: row.idempotency_key == value or "key_gate" in (row.meta or {}),
+    ),
+    "batch": (lambda: enqueue_batch([noop.prepare()]), lambda row, one: row.batch_id == one.id),
+    "after": (noop.enqueue, waits_for),
+    "after_ended": (noop.enqueue, waits_for),
+    "after_failed": (noop.enqueue, waits_for),
+    "replace": (True, lambda row, _: " after " not in (row.idempotency_key or "")),
+    # These decide whether there is a row at all.
+    "if_started": ("skip", lambda *_: True),
+    "if_missing": ("skip", lambda *_: True),
+}
+
+WAYS = {
+    "new": lambda _, new: enqueue_many([new]),
+    "existing": lambda old, new: (enqueue_many([old]), enqueue_many([new])),
+    "merged": lambda old, new: enqueue_many([old, new]),
+    "member": lambda _, new: enqueue_batch([new]),
+    "callback": lambda _, new: enqueue_batch([], always=new),
+}
+
+
+def test_the_table_has_every_option():
+    assert OPTIONS.keys() == EnqueueValues.__optional_keys__
+
+
+@pytest.mark.parametrize(
+    ("way", "declared", "common", "full_replace"),
+    [
+        ("new", {}, {}, True),
+        ("existing", {}, {"replace": True}, True),
+        ("existing", {}, {"replace": True}, False),
+        ("existing", {"debounce": "5s"}, {}, True),
+        ("merged", {}, {"replace": True}, True),
+        ("member", {}, {}, True),
+        ("callback", {}, {}, True),
+        ("callback", {"debounce": "5s"}, {}, True),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize(
+    "size", [1, pytest.param(2, marks=[pytest.mark.slow, pytest.mark.thorough])]
+)
+def test_no_option_is_dropped_in_silence(
+    declare, settings, caplog, *, way, declared, common, full_replace, size
+):
+    settings.PGJOBS = {"FULL_REPLACE": full_replace}
+
+    @declare(unique_by=[], **declared)
+    def work(is_new: bool) -> None: ...
+
+    # The batch comes last, because a member can only wait for older jobs.
+    values = {
+        name: one() if callable(one) else one for name, (one, _) in reversed(OPTIONS.items())
+    }
+    dropped, checked = [], 0
+    for pair in combinations(OPTIONS, size):
+        # Each value of this one is reported only once.
+        values["max_attempts"] = next(ATTEMPTS)
+        options = common | {name: values[name] for name in pair}
+        key = {name: values[name] for name in pair if name in {"tenant", "idempotency_key"}}
+        caplog.clear()
+        with transaction.atomic():
+            with suppress(InvalidOption, EnqueueError):
+                WAYS[way](work.using(**key).prepare(False), work.using(**options).prepare(True))
+            for row in ActiveJob.objects.filter(payload__is_new=True):
+                checked += 1
+                warned = re.findall(
+                    r"\w+", " ".join(one.split(". ")[0] for one in caplog.messages)
+                )
+                missing = [name for name in pair if not OPTIONS[name][1](row, values[name])]
+                dropped += [(name, pair) for name in missing if name not in warned]
+            transaction.set_rollback(True)
+
+    assert dropped == []
+    assert checked > 8**size
+
+
+def test_repeating_a_jobs_options_is_not_reported(caplog):
+    options = {
+        name: OPTIONS[name][0] for name in ("queue", "priority", "at", "expires", "tags", "meta")
+    }
+    for _ in range(2):
+        noop.using(idempotency_key="key", replace=True, **options).enqueue()
+
+    assert caplog.messages == []
