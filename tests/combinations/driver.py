@@ -22,6 +22,7 @@ from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
 from tests.fix_workers import PATIENCE, Processes
 from tests.reports.invariant import find_misreports, keep_ends
+from tests.suite_settings import base_settings
 
 CONCURRENT_SCENARIOS = 6
 
@@ -94,7 +95,13 @@ def main(numbers):
     from tests.combinations.scenario import ScenarioPlayer
 
     seed = os.environ[ledger.SEED]
-    ledger.write("run", None, seed=seed, path=str(Path(django_pgjobs.__file__).parent))
+    ledger.write(
+        "run",
+        None,
+        seed=seed,
+        settings=base_settings(),
+        path=str(Path(django_pgjobs.__file__).parent),
+    )
     call_command("migrate", verbosity=0)
     connection.cursor().execute("CREATE TABLE effects (tenant bigint, job bigint)")
     keep_ends(connection.connection)

@@ -137,6 +137,24 @@ class Life:
     attempts: list = field(default_factory=list)
     cancels: list = field(default_factory=list)
     next: Life | None = None
+    #: With FULL_REPLACE: the replacements that may have changed its time or its expiry.
+    updates: list = field(default_factory=list)
+    #: With FULL_REPLACE: the conditions that it may have from the jobs that it superseded.
+    inherited: set = field(default_factory=set)
+
+    @property
+    def timings(self):
+        """The enqueues whose delay may be the job's."""
+        return [self.creator, *(one for one in self.updates if one.delay is not None)]
+
+    @property
+    def earliest_due(self):
+        return min(one.began + (one.delay or 0) for one in self.timings)
+
+    @property
+    def expiries(self):
+        """The values of ``expires`` that may be the job's."""
+        return [one.expires for one in (self.creator, *self.updates) if one.expires]
 
     @property
     def started(self):
@@ -146,10 +164,9 @@ class Life:
     @property
     def holds_key_until(self):
         """Before it ended or expired. Maintenance cancels an expired job only later."""
-        creator = self.creator
-        if self.runs or not creator.expires:
+        if self.runs or not self.expiries:
             return self.ended
-        return min(self.ended, creator.began + (creator.delay or 0) + creator.expires)
+        return min(self.ended, self.earliest_due + min(self.expiries))
 
     @property
     def has_failed(self):
@@ -171,8 +188,11 @@ class Life:
     def is_due_at_once(self):
         """Whether it holds up its group from its commit until its end."""
         creator = self.creator
-        is_delayed = creator.delay or creator.wants or creator.kind.uniqueness == "debounce"
-        return not is_delayed and (bool(self.runs) or not creator.expires)
+        is_delayed = (
+            any(one.delay for one in self.timings) or creator.kind.uniqueness == "debounce"
+        )
+        waits = is_delayed or creator.wants or self.inherited
+        return not waits and (bool(self.runs) or not self.expiries)
 
     def precedes(self, enqueue):
         """Return whether the job was visible to the transaction of a call when the call began."""
@@ -199,6 +219,7 @@ class History:
         self._events = defaultdict(list)
         for line in lines:
             self._events[line["event"]].append(SimpleNamespace(**line))
+        self.settings = next((line.settings for line in self.events("run")), {})
         self.cap = next((line.cap for line in self.events("cap")), None)
         self.backdated = {line.job: line.at for line in reversed(self.events("backdate"))}
         self.calls = [self._enqueue(*pair) for pair in enumerate(self.events("enqueue"))]
@@ -316,9 +337,28 @@ class History:
         # A job that was claimed and never ran may have counted as started, unless it was still
         # waiting when the scenario cancelled it.
         claims = [run.claimed for run in life.runs] + [one.claimed_at for one in life.attempts]
-        if not life.creator.expires:
+        if self.settings.get("FULL_REPLACE"):
+            self._add_replacements(life)
+        if not life.expiries:
             claims += [one.began for one in life.cancels if not one.was_running]
         life.waiting_until = min(claims, default=-inf)
+
+    def _add_replacements(self, life):
+        creator = life.creator
+        others = [one for one in self.enqueues_with_key(creator) if one is not creator]
+        life.updates = [
+            one
+            for one in others
+            if one.replace
+            # A replacement returns only one of several jobs with different parents.
+            and (one.job == life.job or any(other.wants for other in (creator, *others)))
+            and one.outcome != "found"
+            and one.returned >= creator.began
+            and one.began < min(life.started, life.gone)
+        ]
+        if creator.outcome == "added":
+            earlier = [one for one in others if one.created and one.began < creator.returned]
+            life.inherited = {one.wants for one in earlier if one.wants}
 
 
 def histories(lines):

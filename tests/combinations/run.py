@@ -20,7 +20,7 @@ from tools.postgres_binaries import DEFAULT_VERSION
 CURRENT_CODE = Path(django_pgjobs.__file__).parent.parent
 
 
-def play(folder, seed, scenarios, code=CURRENT_CODE):
+def play(folder, seed, scenarios, code=CURRENT_CODE, *, is_copy=False):
     """Play some scenarios of a seed; return the lines of the ledger.
 
     Args:
@@ -28,6 +28,7 @@ def play(folder, seed, scenarios, code=CURRENT_CODE):
         seed: of the plan.
         scenarios: their numbers, from 1.
         code: the folder that contains ``django_pgjobs``.
+        is_copy: whether that is a copy of the current code, and so knows its settings.
     """
     (folder / "marks").mkdir(parents=True)
     # Only the package goes on the path: another checkout has tests of its own.
@@ -37,7 +38,7 @@ def play(folder, seed, scenarios, code=CURRENT_CODE):
     settings = {"fsync": False, "full_page_writes": False}
     with PostgresServer.ephemeral(version=version, settings=settings) as server:
         environment = os.environ | {
-            **({} if code == CURRENT_CODE else ORIGINAL),
+            **({} if is_copy or code == CURRENT_CODE else ORIGINAL),
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.combinations.settings",
             "PYTHONPATH": os.pathsep.join([str(folder), str(ROOT)]),

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 
 from tests.combinations.plan import DEBOUNCE
-from tests.suite_settings import base_settings
 
 
 def committed_job_finishes(history):
@@ -105,15 +104,16 @@ def atomic_step_takes_effect_once(history):
 
 
 def job_does_not_start_early(history):
-    """The delay is the earliest start. A replaced job keeps its time, and a debounced one runs
-    after the debounce period of its last enqueue."""
+    """The delay is the earliest start. A replaced job keeps its time unless FULL_REPLACE applies a
+    new one, and a debounced one runs after the debounce period of its last enqueue."""
     for life, *_ in history.jobs.values():
         if life.runs:
             source = history.by_label[life.runs[0].label]
             if source.debounces and not source.call_replaces and source.job == life.job:
                 earliest = source.began + (source.delay or DEBOUNCE)
             elif life.creator.kind.uniqueness != "debounce":
-                earliest = life.began + (life.creator.delay or 0)
+                is_known = source in life.timings
+                earliest = source.began + (source.delay or 0) if is_known else life.earliest_due
             else:
                 continue
             if life.started < earliest:
@@ -126,7 +126,7 @@ def dependent_keeps_its_start_time(history):
         is_chosen = history.events("redrive", job=job, cause=job)
         if not is_chosen and first.creator.kind.uniqueness != "debounce":
             for life in later:
-                if life.runs and life.started < first.began + (first.creator.delay or 0):
+                if life.runs and life.started < life.earliest_due:
                     yield (life,)
 
 
@@ -134,8 +134,13 @@ def expired_job_never_starts(history):
     """A job that has not started by the time it expires never starts."""
     for life, *_ in history.jobs.values():
         creator = life.creator
-        if creator.expires and life.runs and creator.kind.uniqueness != "debounce":
-            deadline = life.written + (creator.delay or 0) + creator.expires
+        labels = {run.label for run in life.runs}
+        expires = creator.expires or any(
+            one.expires for one in life.updates if one.label in labels
+        )
+        if expires and life.runs and creator.kind.uniqueness != "debounce":
+            due = max(one.returned + (one.delay or 0) for one in life.timings)
+            deadline = due + max(life.expiries)
             if life.waiting_until > deadline:
                 yield (life,)
 
@@ -151,7 +156,7 @@ def started_job_does_not_expire(history):
 
 def _retry_expires(history, life):
     run = life.runs[-1]
-    if base_settings().get("RETRY_AFTER_EXPIRY", True) or history.events("stepped", job=run.job):
+    if history.settings.get("RETRY_AFTER_EXPIRY", True) or history.events("stepped", job=run.job):
         return False
     # After a snooze, a worker may have lost the job before its handler noted anything.
     is_unsure = any(one.outcome in {"lost", "released"} for one in life.attempts)
@@ -170,9 +175,10 @@ def job_is_cancelled_only_for_a_reason(history):
             (one.call_replaces or one.debounces) and one.job != life.job
             for one in history.enqueues_with_key(life.creator)
         )
-        is_unwanted = not life.runs and life.creator.wants in {"after", "after_failed"}
+        wants = {life.creator.wants, *life.inherited}
+        is_unwanted = not life.runs and bool(wants & {"after", "after_failed"})
         # Between two attempts, a fallback waits again for a parent that is redriven.
-        if life.creator.wants == "after_failed" and life.is_unneeded:
+        if "after_failed" in wants and life.is_unneeded:
             is_unwanted |= any(one.at > life.started for one in history.events("redrive"))
         if not (
             _may_expire(history, life) or is_unwanted or (life.is_superseded and has_successor)
@@ -194,7 +200,7 @@ def cancellation_is_final(history):
 
 def _finished_unaware(history, life):
     return (
-        base_settings().get("EXACT_OUTCOMES")
+        history.settings.get("EXACT_OUTCOMES")
         and life.status == "completed"
         and life.creator.kind.mode != "atomic"
         and not history.events("told", job=life.job, claim=life.runs[-1].claim)
@@ -241,4 +247,5 @@ def _may_expire(history, life):
     if life.creator.kind.uniqueness == "debounce":
         return any(one.expires for one in history.enqueues_with_key(life.creator))
     # A job that comes back with its parent keeps its expiry.
-    return life.creator.expires and (life.generation == 0 or life.creator.wants)
+    keeps_expiry = life.generation == 0 or life.creator.wants or life.inherited
+    return (life.creator.expires and keeps_expiry) or any(one.expires for one in life.updates)

@@ -108,7 +108,7 @@ def superseded_job_never_starts_again(history):
 
 
 def replace_adds_no_job_beside_a_waiting_one(history):
-    """replace=True changes the job that has not started, which keeps its time and dependencies."""
+    """replace=True changes the job that has not started, which keeps its dependencies."""
     for enqueue, life in _replaced(history):
         is_skipped = enqueue.outcome == "found" and not _has_equal_in_call(history, enqueue)
         # A job can't supersede one that it waits for, so another is added.
