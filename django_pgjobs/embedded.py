@@ -147,7 +147,7 @@ class EmbeddedWorker:
         LogCapture.start(self.options.settings, registry)
         served = self.options.served if self.maintains else []
         maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
-        watchers = watchers_of(self.options.served)
+        watchers = watchers_of(self.options.served, maintains=self.maintains)
         self._loops = [*maintainers, *watchers]
         work = partial(self._work, sends_alerts=bool(watchers))
         threads = [self._thread("pgjobs-embedded", work)]
