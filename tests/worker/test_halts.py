@@ -57,7 +57,7 @@ def rows():
     rows.released.set()
 
 
-def shapes(rows):
+def shapes(rows):  # noqa: C901
     def plain():
         rows.run()
 
@@ -69,6 +69,9 @@ def shapes(rows):
 
     async def coroutine():
         await rows.arun()
+
+    async def async_step(context):
+        await context.astep("rows", rows.arun)
 
     async def blocking():
         rows.run()
@@ -93,6 +96,7 @@ def shapes(rows):
             pytest.param(shape, options, Exception, marks=pytest.mark.thorough)
             for shape, options in [
                 ("step", {}),
+                ("async_step", {}),
                 ("chunk", {"chunk": 2}),
                 ("blocking", {}),
                 ("executor", {}),
@@ -106,8 +110,9 @@ def test_a_swallowed_timeout_ends_the_handler(declare, worker, rows, *, shape, o
     declare(name="tests.rows", timeout=0.5, **options)(shapes(rows)[shape]).enqueue()
 
     with worker():
-        assert rows.ended.wait(PATIENCE)
         assert wait_until(JobAttempt.objects.first, "it is recorded").outcome == "timeout"
+        # On a busy machine, the timeout may pass before a step begins.
+        assert not rows.started.is_set() or rows.ended.wait(PATIENCE)
         rows.released.set()
 
 

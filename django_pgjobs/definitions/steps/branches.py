@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from typing import Any, Final, TypeVar, cast
 
 from ...outcomes import Suspended
@@ -21,6 +22,11 @@ NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
 
 #: Iterations of the event loop in which an outcome passes through nested gathers and task groups.
 _TURNS: Final = 16
+
+#: Wraps each call in its task. The worker sets it, to halt the call along with its handler.
+call_wrapper: Final = ContextVar[Callable[[Awaitable[Any]], Awaitable[Any]]](
+    "pgjobs_call_wrapper", default=lambda call: call
+)
 
 
 class Deferred(BaseException):
@@ -120,7 +126,7 @@ class Branches:
 
 async def _capture(call: Callable[[], Awaitable[Any]]) -> tuple[Any, BaseException | None]:
     try:
-        return await call(), None
+        return await call_wrapper.get()(call()), None
     except BaseException as error:  # a task's SystemExit would stop the event loop
         return None, error
 

@@ -24,6 +24,7 @@ from typing import Any, Final, Self
 from ...conf import get_settings
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
+from ...definitions.steps.branches import call_wrapper
 from ..watchdog import VitalThread, frames_of_thread, run_aside
 from .interrupts import Interrupt, deferred_raise
 from .origins import Origin
@@ -118,7 +119,8 @@ class _HaltableCoroutine(Haltable):
 
 
 async def await_haltable(job: JobContext, awaitable: Awaitable[Any]) -> Any:
-    """Await an async handler so that it can be halted."""
+    """Await an async handler, or one of its steps, so that it can be halted."""
+    call_wrapper.set(partial(await_haltable, job))
     if not iscoroutine(awaitable):
         return await awaitable
     with _HaltableCoroutine(job, awaitable) as block:
