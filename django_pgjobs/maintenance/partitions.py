@@ -13,7 +13,6 @@ import psycopg
 from psycopg import errors
 
 from ..store.administer import purge_jobs
-from ..store.cursors import delete_cursors
 from ..store.gates.dependencies import (
     delete_dependencies,
     keep_members,
@@ -293,5 +292,4 @@ def _keep_dependencies(
     delete_dependencies(connection, **bounds)
     keep_parents(connection, **bounds)
     keep_members(connection, **bounds)
-    delete_cursors(connection, **bounds)
     delete_steps(connection, **bounds)

@@ -16,6 +16,8 @@ The paths of ``job_columns.py`` are column lists, which a statement uses like ``
     job.@KEPT EXCLUDE (id)      job.job_name, …
     @ENQUEUED_PARAMETERS        %(job_name)s::text, …
     @ENQUEUED_ARRAYS            %(job_name_array)s::text[], …
+
+A line with ``@PART`` is repeated for each table of that kind in ``job_data.py``.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
 from ..job_columns import ENQUEUED, FIRED, Path, columns_of
+from ..job_data import PART, places_of
 from ..states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
@@ -36,6 +39,7 @@ _SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
 _USE: Final = re.compile(r"@(\w+)\(")
 _PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
 _PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
+_PART_LINE: Final = re.compile(r"^.*@PART\b.*\)", re.M)
 _COLUMN_LIST: Final = re.compile(
     rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(Path.__members__)})\b(?: EXCLUDE \((.*?)\))?"
 )
@@ -93,6 +97,7 @@ def expand(source: str, **arguments: str) -> str:
     values = _CONSTANTS | arguments
     lines = [line for line in source.splitlines() if not line.lstrip().startswith("--")]
     text = _COLUMN_LIST.sub(_list_columns, "\n".join(lines).strip())
+    text = _PART_LINE.sub(_repeat_for_parts, text)
     text = _PARAMETER.sub(lambda name: values[name[1]], text)
     while use := _USE.search(text):
         parameters, body = fragments()[use[1]]
@@ -102,6 +107,10 @@ def expand(source: str, **arguments: str) -> str:
         indentation = line.removesuffix(line.lstrip())
         text = text[: use.start()] + body.replace("\n", f"\n{indentation}") + text[end:]
     return text
+
+
+def _repeat_for_parts(line: re.Match[str]) -> str:
+    return ",\n".join(line[0].replace("@PART", place.table) for place in places_of(PART))
 
 
 def _list_columns(use: re.Match[str]) -> str:

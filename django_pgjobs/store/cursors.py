@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-
 from .execute import Executor, fetch_values
 from .handlers import has_transaction, recheck_job
 
@@ -26,11 +24,3 @@ def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str
 def prune_cursors(connection: Executor, *, limit: int) -> int:
     """Delete cursors of completed jobs. See sql/maintain/prune_cursors.sql."""
     return len(fetch_values(connection, "maintain/prune_cursors", {"limit": limit}))
-
-
-def delete_cursors(
-    connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
-) -> int:
-    """Delete cursors of dropped history. See sql/maintain/delete_cursors.sql."""
-    params = {"starts_at": starts_at, "ends_at": ends_at}
-    return len(fetch_values(connection, "maintain/delete_cursors", params))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 from datetime import timedelta
 from uuid import UUID
 
@@ -23,7 +22,6 @@ from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.job_columns import COLUMNS
 from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.models.steps import JobCursor
@@ -34,57 +32,8 @@ from tests.app.jobs import collect, echo, fail, noop, pay
 from tests.security.steps import dump
 from tests.worker.test_cursors import begin, lose
 from tests.worker.turns import Turns, registry_of
-from tools.grants import our_relations
 
 CANARY = "jane@example.com"
-
-#: Columns that an erasure clears, or whose rows it deletes, if they contain the text.
-ERASED = {
-    "pgjobs_batch_outcomes.result",
-    "pgjobs_gate_changes.gate",
-    "pgjobs_job_pauses.pause_reason",
-    *(f"pgjobs_messages.{name}" for name in ("name", "payload", "topic", "key")),
-    "pgjobs_output.text",
-    *(f"pgjobs_steps.{name}" for name in ("name", "result", "error", "topics", "message")),
-    "pgjobs_reservations.costs",
-    "pgjobs_reservations.waits_for",
-    *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "inspection", "progress")),
-    *(f"jobs_completed.{name}" for name in ("cause_gate", "error_message", "log", "result")),
-    *(
-        f"{jobs}.{name}"
-        for jobs in ("jobs_active", "jobs_completed")
-        for name in ("payload", "meta")
-    ),
-    *(f"{jobs}.group_key" for jobs in ("jobs_active", "jobs_completed")),
-    *(f"{t}.idempotency_key" for t in ("jobs_active", "jobs_completed", "job_keys")),
-    *(f"job_attempts.{name}" for name in ("error_message", "traceback", "log")),
-    *(f"admin_audit_log.{name}" for name in ("subject", "reason", "details")),
-    *(f"{gates}.gate" for gates in ("job_places", "job_seats", "limit_uses")),
-    *(f"cron_schedules.{name}" for name in ("name", "payload")),
-    *(f"breakers.{name}" for name in ("name", "reason")),
-    "bulk_acts.reason",
-    "database_state.facts",
-    "job_batches.name",
-    "job_cursors.cursor",
-    "job_dependencies.result",
-    "outcome_counts.subject",
-    "queue_config.pause_reason",
-}
-
-#: Columns whose rows the maintenance process deletes within minutes.
-TRANSIENT = {"pgjobs_celery_bus.payload"}
-
-#: Columns that hold only names of code, processes and operators, or our own text.
-NAMES = re.findall(
-    r"\S+",
-    "pgjobs_celery_results.key pgjobs_celery_revocations.key group_id task_id "
-    "exchange routing_key sender schedule_owner unsynced_schedules end_reason cancel_end_reason "
-    "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
-    "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
-    "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
-    "owner paused_by problem queue_name queues release state stopped tenants timezone "
-    "wanted wants job_batches.outsiders job_workers.slots watched watcher_id worker_id",
-) + [column.name for column in COLUMNS if column.is_name]
 
 
 @pytest.mark.slow
@@ -146,18 +95,6 @@ def test_data_outside_of_jobs_is_erased_too(tables, conninfo, declare):
 
     assert "Jane" not in dump(conninfo)
     assert get_job(logged).status == "cancelled"
-
-
-def test_every_text_column_is_erased_or_has_no_personal_data(connection):
-    rows = connection.execute(
-        "SELECT table_name::text, column_name::text FROM information_schema.columns "
-        "WHERE table_name = ANY (%s) AND data_type IN ('text', 'jsonb', 'ARRAY')",
-        [our_relations()],
-    ).fetchall()
-
-    assert {".".join(row) for row in rows if row[1] not in NAMES} - set(
-        NAMES
-    ) == ERASED | TRANSIENT
 
 
 @pytest.mark.slow

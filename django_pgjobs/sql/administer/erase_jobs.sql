@@ -38,10 +38,7 @@ jobs AS (
         jobs_completed.batch_id
 ),
 keys AS (@delete_for_jobs(job_keys, %(ids)s::bigint[])),
-cursors AS (@delete_for_jobs(job_cursors, %(ids)s::bigint[])),
-steps AS (@delete_for_jobs(pgjobs_steps, %(ids)s::bigint[])),
-messages AS (@delete_for_jobs(pgjobs_messages, %(ids)s::bigint[])),
-output AS (@delete_for_jobs(pgjobs_output, %(ids)s::bigint[])),
+gone_@PART AS (@delete_for_jobs(@PART, %(ids)s::bigint[])),
 places AS (@delete_for_jobs(job_places, %(ids)s::bigint[])),
 seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
 -- The copies of a job's result that were saved for its dependents.

@@ -1,4 +1,4 @@
--- purge_jobs: delete jobs that are not running, with their attempts, steps, messages and output.
+-- purge_jobs: delete jobs that are not running, with their attempts, cursors, steps, messages and output.
 --
 -- ids     bigint[]
 -- since   timestamptz  these three are from read_lifetimes
@@ -6,7 +6,7 @@
 -- recent  timestamptz
 --
 -- Each job's outcome is saved for its dependents and its batch, and an unfinished job counts as cancelled.
--- The maintenance process prunes the permits, group positions and cursors.
+-- The maintenance process prunes the permits and group positions.
 --
 -- Returns `id` and `tenant_id` of each.
 -- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, and job_batches rows, ascending, until commit.
@@ -70,9 +70,7 @@ gone_finished AS (
         AND @is_in_lifetimes(jobs_completed.completed_at)
 ),
 gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged)) AND @is_in_lifetimes(job_attempts.finished_at)),
-gone_steps AS (@delete_for_jobs(pgjobs_steps, ARRAY(SELECT purged.id FROM purged))),
-gone_output AS (@delete_for_jobs(pgjobs_output, ARRAY(SELECT purged.id FROM purged))),
-gone_messages AS (@delete_for_jobs(pgjobs_messages, ARRAY(SELECT purged.id FROM purged))),
+gone_@PART AS (@delete_for_jobs(@PART, ARRAY(SELECT purged.id FROM purged))),
 gone_dependencies AS (@delete_for_jobs(job_dependencies, ARRAY(SELECT purged.id FROM purged))),
 batches AS MATERIALIZED (
     SELECT job_batches.id

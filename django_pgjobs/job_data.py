@@ -1,0 +1,105 @@
+"""The places that hold a job's data, for erasure, encryption and retention.
+
+A test fails for a column of text, JSON or bytes that is neither listed here nor known to hold only
+names. Outside the database, there are only the files that a payload refers to.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+
+class Kind(Enum):
+    """How a table's rows relate to jobs, which decides what removes their data."""
+
+    #: A job or a schedule. An erasure searches it, and then clears or deletes it.
+    OWNER = auto()
+    #: Searched and cleared with the job in its ``job_id``, and partitioned like the history.
+    ATTEMPT = auto()
+    #: Searched with the job in its ``job_id``, and deleted by its erasure, purge or retention.
+    PART = auto()
+    #: A copy of a job's keys while it waits or runs. ``erase_jobs`` deletes it.
+    GATE = auto()
+    #: It can outlive the job. ``erase_text`` removes it.
+    TRACE = auto()
+    #: Serialized by Celery. An erasure decodes it, and ``result_expires`` is its retention.
+    CELERY = auto()
+    #: The maintenance process deletes it within minutes.
+    TRANSIENT = auto()
+
+
+OWNER, ATTEMPT, PART, GATE, TRACE, CELERY, TRANSIENT = Kind
+
+
+class Place(NamedTuple):
+    """A table's columns that may hold personal data.
+
+    Attributes:
+        plain: those that are never encrypted.
+        sealed: those that may be, which a key rotation rewrites.
+    """
+
+    table: str
+    kind: Kind
+    plain: tuple[str, ...] = ()
+    sealed: tuple[str, ...] = ()
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        """All of them."""
+        return self.plain + self.sealed
+
+
+_LABELS: Final = ("meta", "idempotency_key", "group_key")
+
+PLACES: Final = (
+    Place("cron_schedules", OWNER, ("name",), sealed=("payload",)),
+    Place(
+        "jobs_active",
+        OWNER,
+        (*_LABELS, "held_by", "cancel_reason", "progress", "inspection"),
+        sealed=("payload",),
+    ),
+    Place(
+        "jobs_completed",
+        OWNER,
+        (*_LABELS, "cause_gate", "error_message"),
+        sealed=("payload", "result", "log"),
+    ),
+    Place("job_attempts", ATTEMPT, ("error_message", "traceback"), sealed=("log",)),
+    Place("job_cursors", PART, sealed=("cursor",)),
+    Place("pgjobs_steps", PART, ("name", "topics", "message"), sealed=("result", "error")),
+    Place("pgjobs_messages", PART, ("name", "topic", "key"), sealed=("payload",)),
+    Place("pgjobs_output", PART, sealed=("text",)),
+    Place("job_places", GATE, ("gate",)),
+    Place("job_seats", GATE, ("gate",)),
+    Place("pgjobs_reservations", GATE, ("waits_for", "costs")),
+    Place("job_dependencies", TRACE, sealed=("result",)),
+    Place("pgjobs_batch_outcomes", TRACE, sealed=("result",)),
+    Place("job_batches", TRACE, ("name",)),
+    Place("job_keys", TRACE, ("idempotency_key",)),
+    Place("limit_uses", TRACE, ("gate",)),
+    Place("breakers", TRACE, ("name", "reason")),
+    Place("outcome_counts", TRACE, ("subject",)),
+    Place("pgjobs_gate_changes", TRACE, ("gate",)),
+    Place("admin_audit_log", TRACE, ("subject", "reason", "details")),
+    Place("bulk_acts", TRACE, ("reason",)),
+    Place("queue_config", TRACE, ("pause_reason",)),
+    Place("pgjobs_job_pauses", TRACE, ("pause_reason",)),
+    Place("pgjobs_alerts", TRACE, ("state",)),
+    Place("database_state", TRACE, ("facts",)),
+    Place("pgjobs_celery_results", CELERY, ("result",)),
+    Place("pgjobs_celery_chord_parts", CELERY, ("result",)),
+    Place("pgjobs_celery_bus", TRANSIENT, ("payload",)),
+)
+
+
+def places_of(*kinds: Kind) -> list[Place]:
+    """Return the places of some kinds."""
+    return [place for place in PLACES if place.kind in kinds]
+
+
+def place_of(table: str) -> Place:
+    """Return a table's place."""
+    return next(place for place in PLACES if place.table == table)

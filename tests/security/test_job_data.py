@@ -1,0 +1,65 @@
+"""The list of the places that hold a job's data is complete, and the statements follow it."""
+
+from __future__ import annotations
+
+import re
+
+from django_pgjobs.administration.operations import purge
+from django_pgjobs.job_columns import COLUMNS
+from django_pgjobs.job_data import GATE, PLACES, TRACE, place_of, places_of
+from django_pgjobs.models.steps import JobCursor
+from tests import factories
+from tools.grants import PACKAGE, our_relations
+
+#: Columns that hold only names of code, processes and operators, or our own text.
+NAMES = re.findall(
+    r"\S+",
+    """
+    actor asked_by catch_up changed_by cron_expression group_id hook_name hostname idle_queues
+    job_names keyed_by kind leader_id muted_by overlap paused_by queues release routing_key
+    schedule_owner task_id timezone unsynced_schedules watcher_id worker_id act
+    admin_audit_log.origin breakers.state bulk_acts.options bulk_acts.stopped bulk_acts.wanted
+    cron_schedules.owner cron_schedules.problem job_attempts.outcome job_batches.outsiders
+    job_dependencies.wants job_hooks.arguments job_workers.channel job_workers.slots limits.name
+    maintenance_leader.name pgjobs_celery_bus.exchange pgjobs_celery_bus.sender
+    pgjobs_celery_results.key pgjobs_celery_revocations.key pgjobs_declarations.group_by
+    pgjobs_declarations.key_defaults pgjobs_declarations.unique_by
+    django_migrations.app django_migrations.name
+    """,
+) + [column.name for column in COLUMNS if column.is_name]
+
+
+def statement(name):
+    return (PACKAGE / "sql" / "administer" / f"{name}.sql").read_text()
+
+
+def test_every_column_is_listed_or_has_no_personal_data(connection):
+    rows = connection.execute(
+        "SELECT table_name::text, column_name::text FROM information_schema.columns "
+        "WHERE table_name = ANY (%s) AND udt_name ~ 'text|char|json|bytea|xml|uuid|inet'",
+        [our_relations()],
+    ).fetchall()
+
+    assert {".".join(row) for row in rows if row[1] not in NAMES} - set(NAMES) == {
+        f"{place.table}.{column}" for place in PLACES for column in place.columns
+    }
+
+
+def test_the_statements_of_an_erasure_name_every_place():
+    for table, name in [("jobs_completed", "erase_jobs"), ("job_attempts", "erase_attempts")]:
+        assert {*re.findall(r"(\w+) = (?:NULL|')", statement(name))} == {*place_of(table).columns}
+    for place in places_of(GATE):
+        assert f"@delete_for_jobs({place.table}," in statement("erase_jobs")
+    for place in places_of(TRACE):
+        parts = [one for one in statement("erase_text").split("\n)") if place.table in one]
+        for column in place.columns:
+            assert re.search(rf"@mentions\(.*\.{column}\b", "".join(parts)), place
+
+
+def test_a_purge_deletes_the_cursor(tables):
+    job = factories.dead_job()
+    JobCursor.objects.create(pk=job.pk, fence_token=1, cursor="jane@example.com")
+
+    purge(None, [job.pk])
+
+    assert not JobCursor.objects.exists()
