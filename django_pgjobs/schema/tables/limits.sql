@@ -42,12 +42,14 @@ CREATE TABLE job_seats (
 -- `used_at` is when it opens again, `total` is the attempt's fencing token, and `cost` is the length of the streak of
 -- reports in milliseconds.
 CREATE TABLE limit_uses (
-    gate        text        COLLATE "C" NOT NULL,
-    used_at     timestamptz NOT NULL,
-    total       bigint      NOT NULL,
-    cost        bigint      NOT NULL,
+    gate         text        COLLATE "C" NOT NULL,
+    used_at      timestamptz NOT NULL,
+    total        bigint      NOT NULL,
+    cost         bigint      NOT NULL,
     -- When the row can be deleted.
-    expires_at  timestamptz NOT NULL,
+    expires_at   timestamptz NOT NULL,
+    -- The tenant after which the round robin continues. Null from workers up to 0.6.
+    last_tenant  bigint,
 
     CONSTRAINT limit_uses_pkey PRIMARY KEY (gate, used_at, total)
 ) WITH (
