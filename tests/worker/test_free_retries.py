@@ -117,6 +117,17 @@ class TestExhaustedLimits:
 
         assert repeat(11) == [30, 30, 30, 60, 120, 240, 480, 960, 1920, 3600, 3600]
         assert "Request too large" in last_attempt().error_message
+        assert last_attempt().error_class == "builtins.ValueError"
+
+    def test_a_workflow_slows_down_as_early(self, declare, repeat):
+        @declare(name="tests.ask")
+        def ask(context):
+            context.step("prepare", int)
+            context.step("ask", refuse, max_attempts=3)
+
+        ask.enqueue()
+
+        assert repeat(6) == [30, 30, 30, 60, 120, 240]
 
     @pytest.mark.parametrize("handler", [refuse_after_step, refuse_after_cursor])
     def test_progress_keeps_the_delay_short(self, declare, repeat, handler):

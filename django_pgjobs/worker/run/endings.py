@@ -150,6 +150,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
         outcome=Outcome.SNOOZED,
         # Without a delay, admission blocks the job with the others, and they all resume together.
         delay=delay if own else max(delay, duration),
+        error_class=None if error.__cause__ is None else class_path(error.__cause__),
         error_message=storable(message_of(error) + cause, MAX_MESSAGE),
         traceback=traceback_of(error) if delay else None,
         outages=retry.counts,
