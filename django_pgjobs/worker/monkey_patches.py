@@ -69,7 +69,7 @@ def warn_of_patches() -> None:
             "%s has patched the standard library, so handlers in this process can't be "
             "interrupted. %s If you can, run manage.py pgjobs_worker without monkey patching.",
             patcher,
-            "Async jobs and jobs with a timeout run in child processes instead."
+            "Async jobs and jobs with a timeout or DEFAULT_TIMEOUT run in child processes instead."
             if has_green_threads()
             else "One that misses its timeout is abandoned.",
         )
