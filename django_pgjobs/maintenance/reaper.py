@@ -130,6 +130,7 @@ class Reaper:
             backoff_base=self.backoff_base,
             backoff_cap=self.backoff_cap,
             has_shards=self.has_shards,
+            silence=self.lease * _TOLERANCE,
             now=now,
         )
         for attempt in reaped:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from ..conf import get_settings
-from .execute import Executor, JobId, fetch_values
+from .execute import Executor, JobId, execute, fetch_values
 
 
 def _retries_expire() -> bool:
@@ -17,6 +17,12 @@ def find_late_retries(connection: Executor, ids: Collection[JobId]) -> list[JobI
     if not (ids and _retries_expire()):
         return []
     return fetch_values(connection, "claim/find_late_retries", {"ids": list(ids)})
+
+
+def mark_retries(connection: Executor, ids: Collection[JobId]) -> None:
+    """Show producers which retries can expire. See sql/finish/mark_retries.sql."""
+    if ids and _retries_expire():
+        execute(connection, "finish/mark_retries", {"ids": list(ids)})
 
 
 def expire_retries(connection: Executor, *, limit: int) -> list[JobId]:

@@ -22,6 +22,7 @@ from .execute import (
     fetch_values,
     run,
 )
+from .expiry import mark_retries
 
 
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
@@ -226,7 +227,9 @@ def end_attempts(
         "worker_id": worker_id,
         "now": now,
     }
-    return fetch_rows(connection, "finish/end_attempts", params, EndedJob)
+    ended = fetch_rows(connection, "finish/end_attempts", params, EndedJob)
+    mark_retries(connection, [job.id for job in ended])
+    return ended
 
 
 def _or(value: timedelta | None, default: timedelta) -> timedelta:

@@ -77,6 +77,8 @@ class OperatedQueue(UpdatedQueue):
             return "skipped"
         if job.expires_at is not None and job.expires_at <= self.now + delay and not job.has_run:
             return "expiring"
+        if self.is_late_retry(job, delay):
+            return "expiring"
         job.due_at = self.now + delay
         if delay and not job.has_run:
             job.has_turn = False

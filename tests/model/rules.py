@@ -35,16 +35,17 @@ class Queue:
     def duplicates(self, job):
         """A rename changes no key, and an expired job has none, even before it is cancelled."""
         alive = [other for other in self.unfinished() if not self.has_expired(other)]
+        alive = [other for other in alive if not self.is_late_retry(other)]
         return [other for other in alive if job.key and other.key == job.key]
 
     def has_expired(self, job):
         return job.expires_at is not None and job.expires_at <= self.now and not job.has_run
 
-    def is_late_retry(self, job):
+    def is_late_retry(self, job, delay=0):
         if self.settings.retry_after_expiry or self.successor(job):
             return False
         starts_over = job.status == "waiting" and job.is_retry and not job.has_checkpoint
-        return starts_over and job.expires_at is not None and job.expires_at <= self.now
+        return starts_over and job.expires_at is not None and job.expires_at <= self.now + delay
 
     def holders(self, job):
         """Return the jobs that keep this one from being enqueued, redriven or moved."""

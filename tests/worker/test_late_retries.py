@@ -6,8 +6,9 @@ from contextlib import closing
 from datetime import timedelta
 
 import pytest
+from django.db.models import F
 
-from django_pgjobs import JobContext, LimitExhausted, Snooze
+from django_pgjobs import JobContext, LimitExhausted, Snooze, operations
 from django_pgjobs.administration.operations.forecasts import was_interrupted
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
@@ -15,6 +16,7 @@ from django_pgjobs.exceptions import StorageUnavailable
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EndReason, Outcome
+from django_pgjobs.store.administer import find_expiring_jobs
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.handlers import save_receipt
 from django_pgjobs.testing import advance, run_jobs
@@ -149,3 +151,55 @@ def test_only_a_job_that_is_partway_goes_on(declare, begin, goes_on):
     advance(2 * DAY)
 
     assert len(run_jobs(raise_errors=False)) == goes_on
+
+
+@pytest.mark.parametrize("options", [{}, {"unique_for": 9 * DAY}])
+@pytest.mark.parametrize("error", [ConnectionError(), LimitExhausted("gateway"), Snooze(9)])
+def test_an_expired_retry_gives_up_its_key(declare, options, error):
+    @declare(unique_by=[], **options)
+    def send_code():
+        raise error
+
+    job = send_code.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+    assert send_code.enqueue().id == job.id
+    advance(2 * DAY)
+    latest = send_code.enqueue()
+
+    assert (latest.id == job.id) == (type(error) is Snooze)
+    assert [run.id for run in run_jobs(raise_errors=False)] == [latest.id]
+
+
+@pytest.mark.parametrize("replace", [False, True])
+def test_an_expired_retry_after_a_crash_gives_up_its_key(connection, replace):
+    job = noop.using(expires=DAY, idempotency_key="a").enqueue()
+    calls.claim_jobs(connection)
+    advance(2 * DAY)
+    calls.reap(connection)
+    latest = noop.using(idempotency_key="a", replace=replace).enqueue()
+
+    assert [run.id for run in run_jobs()] == [latest.id]
+    assert job.status == "cancelled"
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_sql_takes_the_key_of_an_expired_retry_unless_it_runs(connection, is_running):
+    job = fail_once.using(expires=DAY, idempotency_key="a").enqueue()
+    run_jobs(raise_errors=False)
+    if is_running:
+        operations.reschedule([job.id])
+        calls.claim_jobs(connection)
+    ActiveJob.objects.update(expires_at=F("created_at"))
+
+    found = connection.execute("SELECT pgjobs_enqueue(%s, idempotency_key => 'a')", [job.name])
+    assert (found.fetchone() == (job.id,)) == is_running
+
+
+@pytest.mark.parametrize("may_retry", [False, True])
+def test_a_retry_is_not_rescheduled_past_its_expiry(settings, connection, may_retry):
+    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": may_retry}
+    job = fail_once.using(expires=DAY).enqueue()
+    run_jobs(raise_errors=False)
+
+    assert bool(find_expiring_jobs(connection, [job.id], at="infinity")) != may_retry
+    assert bool(operations.reschedule([job.id], delay=2 * DAY).rescheduled) == may_retry

@@ -12,6 +12,7 @@ import pytest
 from django_pgjobs import Cancel
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ProcessDied
+from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.store.finish import end_attempts
 from django_pgjobs.store.maintenance.upkeep import delete_lost_workers
@@ -202,3 +203,16 @@ class TestKilledWorkers:
 
         assert not JobWorker.objects.exists()
         assert any("SHUTDOWN_TIMEOUT" in one.detail for one in health_of(connection).problems)
+
+
+@pytest.mark.parametrize(("silence", "is_excused"), [(5, False), (31, True)])
+def test_a_job_that_stalls_during_a_drain_is_not_excused(connection, silence, is_excused):
+    second, now = timedelta(seconds=1), factories.server_now()
+    factories.JobWorkerFactory(worker_id=factories.WORKER, hostname="a", pid=1, is_stopping=True)
+    connection.execute("UPDATE job_workers SET heartbeat_at = %s", [now - silence * second])
+    factories.running_job(lease_expired_by=second)
+
+    Reaper(lease=30 * second, interval=second, **calls.BACKOFF)._reap(connection, now, 9)
+
+    assert ActiveJob.objects.get().attempt == (0 if is_excused else 1)
+    assert ("killed while stopping" in JobAttempt.objects.get().error_message) == is_excused

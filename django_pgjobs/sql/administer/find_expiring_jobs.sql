@@ -7,4 +7,4 @@
 -- Index   jobs_active_pkey
 SELECT wanted.id
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
-WHERE (SELECT @has_expired(job, coalesce(%(at)s::timestamptz, statement_timestamp())) FROM jobs_active AS job WHERE job.id = wanted.id)
+WHERE (SELECT @is_too_late(job, coalesce(%(at)s::timestamptz, statement_timestamp())) FROM jobs_active AS job WHERE job.id = wanted.id)

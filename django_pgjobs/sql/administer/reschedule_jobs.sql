@@ -23,7 +23,7 @@ WITH found AS MATERIALIZED (
         job.held_by,
         job.attempt,
         job.keeps_turn,
-        @has_expired(job, due.scheduled_at) AS is_expired,
+        @is_too_late(job, due.scheduled_at) AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
     FROM (SELECT @start_time(%(scheduled_at)s::timestamptz, %(delay)s::interval) AS scheduled_at) AS due
@@ -36,6 +36,8 @@ WITH found AS MATERIALIZED (
             jobs_active.attempt,
             jobs_active.group_key IS NOT NULL AND jobs_active.started_at IS NOT NULL AS keeps_turn,
             jobs_active.expires_at,
+            jobs_active.meta,
+            jobs_active.claims,
             jobs_active.started_at
         FROM jobs_active
         WHERE jobs_active.id = wanted.id

@@ -6,4 +6,4 @@
 -- Index   jobs_active_pkey
 SELECT wanted.id
 FROM @few(%(ids)s::bigint[]) AS wanted (id)
-WHERE (SELECT @is_late_retry(job) FROM jobs_active AS job WHERE job.id = wanted.id)
+WHERE (SELECT @is_late_retry(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = wanted.id)

@@ -2,6 +2,10 @@
 -- This only applies until the job's first start. After it, see is_late_retry.
 (@job.expires_at IS NOT NULL AND @job.expires_at <= @time AND @job.started_at IS NULL)
 
+-- is_too_late(job, time): like has_expired, but also for a retry that mark_retries has marked. Never null.
+-- The mark ends with the job's next claim.
+(@has_expired(@job, @time) OR (@job.expires_at <= @time AND @job.meta -> 'expiring_claim' = to_jsonb(@job.claims)) IS TRUE)
+
 -- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
 'expired'
 
@@ -19,12 +23,12 @@
     LIMIT 1
 )
 
--- is_late_retry(job): whether a row of jobs_active would start over after its expiry.
+-- is_late_retry(job, time): whether a row of jobs_active would start over, at a time, after its expiry.
 -- A plain snooze is no retry, except after a failed step, and clears the counts of free retries in `outages`.
 -- A job with a checkpoint, a receipt, a finished step or a wait doesn't start over.
 -- CASE keeps the planner from turning the lookups into joins.
 (
-    @job.expires_at <= statement_timestamp()
+    @job.expires_at <= @time
     AND CASE
         WHEN @job.started_at IS NULL OR @is_superseded(@job) THEN false
         WHEN (SELECT saved.cursor IS NOT NULL FROM job_cursors AS saved WHERE saved.job_id = @job.id) THEN false

@@ -25,7 +25,7 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
 
 -- index_entry(tenant, name, key): the `id` and `meta` of the job that has a key in the unique index, and whether it `is_expired`.
 (
-    SELECT one.id, one.meta, @has_expired(one, statement_timestamp()) AS is_expired
+    SELECT one.id, one.meta, @is_too_late(one, statement_timestamp()) AS is_expired
     FROM jobs_active AS one
     WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key
     LIMIT 1
@@ -52,7 +52,7 @@ coalesce(nullif(ARRAY(SELECT jsonb_array_elements_text(@aliases -> @name)), '{}'
     CROSS JOIN LATERAL (
         SELECT one.id, one.idempotency_key, one.held_by, one.meta
         FROM jobs_active AS one
-        WHERE one.id = twin.id AND NOT @has_expired(one, statement_timestamp())
+        WHERE one.id = twin.id AND NOT @is_too_late(one, statement_timestamp())
         LIMIT 1
     ) AS holder
     WHERE holder.idempotency_key = @key

@@ -29,7 +29,7 @@ CROSS JOIN LATERAL (
                 AND jobs_active.locked_at <= clock_timestamp()
                 AND jobs_active.id IS DISTINCT FROM %(own_id)s::bigint THEN 'claimed'
             WHEN jobs_active.locked_at IS NOT NULL THEN 'running'
-            WHEN @has_expired(jobs_active, clock_timestamp()) THEN 'expired'
+            WHEN @is_too_late(jobs_active, clock_timestamp()) THEN 'expired'
             WHEN @has_started(jobs_active) THEN 'started'
             WHEN jobs_active.meta ? 'former_key' OR jobs_active.held_by = @superseded_gate() THEN 'expired'
             ELSE 'waiting'

@@ -20,7 +20,7 @@ FROM unnest(
 ) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, has_parents, position)
 WHERE CASE
     WHEN (SELECT true FROM job_places WHERE job_places.gate = wanted.key_gate AND (
-        SELECT NOT @has_expired(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = job_places.job_id
+        SELECT NOT @is_too_late(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = job_places.job_id
     ) LIMIT 1) THEN true
     WHEN wanted.has_parents THEN @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) IS NOT NULL
 END

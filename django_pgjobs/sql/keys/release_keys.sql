@@ -14,7 +14,7 @@ WHERE job.id = ANY (ARRAY(
     SELECT locked.id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL @try_lock_if(
-        wanted.id, jobs_active.idempotency_key IS NOT NULL AND @has_expired(jobs_active, statement_timestamp())
+        wanted.id, jobs_active.idempotency_key IS NOT NULL AND @is_too_late(jobs_active, statement_timestamp())
     ) AS locked
 ))
 RETURNING job.id

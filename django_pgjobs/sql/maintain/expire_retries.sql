@@ -9,7 +9,7 @@ WITH expired AS MATERIALIZED (
     SELECT job.id
     FROM jobs_active AS job
     WHERE job.status <> 'running'
-        AND @is_late_retry(job)
+        AND @is_late_retry(job, statement_timestamp())
     ORDER BY job.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED

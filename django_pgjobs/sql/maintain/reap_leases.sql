@@ -6,6 +6,7 @@
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- shutdowns     int          how many shutdowns are excused while a job makes no progress
 -- fingerprint   text         of the attempts that such a shutdown has ended
+-- silence       interval     a killed worker was last seen at least this long before its leases expire; null for any time
 -- now           timestamptz  null for the server's clock
 --
 -- next_status gives the job's new status. The attempt is fatal for a suspect that ran alone. A job is
@@ -33,6 +34,7 @@
 WITH found AS MATERIALIZED (
     SELECT @attempt_columns(jobs_active),
         jobs_active.max_attempts,
+        jobs_active.lease_expires,
         @is_suspect(jobs_active) AS is_suspect,
         @is_superseded(jobs_active) AS is_superseded,
         @runs_once(jobs_active) AS runs_once,
@@ -98,6 +100,8 @@ expired AS MATERIALIZED (
             END AS number
         FROM job_workers
         WHERE job_workers.worker_id = found.locked_by AND job_workers.is_stopping
+            -- A worker that was alive has let this lease expire, as after a progress_timeout.
+            AND (job_workers.heartbeat_at > found.lease_expires - %(silence)s::interval) IS NOT TRUE
     ) AS shutdown ON true
     CROSS JOIN LATERAL (SELECT (shutdown.number <= %(shutdowns)s::integer) IS TRUE AS is_excused) AS excuse
     CROSS JOIN LATERAL (

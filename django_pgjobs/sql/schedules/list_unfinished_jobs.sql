@@ -11,4 +11,4 @@
 SELECT jobs_active.id
 FROM jobs_active
 WHERE jobs_active.id = ANY (%(ids)s::bigint[])
-    AND NOT @has_expired(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp()))
+    AND NOT @is_too_late(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp()))

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from ...states import FREE_SHUTDOWNS, KILLED_WHILE_STOPPING, JobStatus
 from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values, run
+from ..expiry import mark_retries
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +39,7 @@ def reap_leases(
     backoff_base: timedelta,
     backoff_cap: timedelta,
     has_shards: bool = False,
+    silence: timedelta | None = None,
     now: datetime | None = None,
 ) -> list[ReapedAttempt]:
     """End attempts whose lease has expired. See sql/maintain/reap_leases.sql."""
@@ -46,11 +48,14 @@ def reap_leases(
         "backoff_base": backoff_base,
         "backoff_cap": backoff_cap,
         "has_shards": has_shards,
+        "silence": silence,
         "shutdowns": FREE_SHUTDOWNS,
         "fingerprint": KILLED_WHILE_STOPPING,
         "now": now,
     }
-    return fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)
+    reaped = fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)
+    mark_retries(connection, [attempt.id for attempt in reaped])
+    return reaped
 
 
 def grant_grace(
