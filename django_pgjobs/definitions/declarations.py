@@ -37,6 +37,7 @@ def _declaration_of(definition: JobDefinition, name: str) -> Declaration:
         priority=definition.priority,
         max_attempts=attempts,
         payload_version=definition.payload_version,
+        unique_for=f"{period.total_seconds():f} s" if (period := definition.unique_for) else None,
         unique_by=unique_by,
         group_by=definition.group_by or None,
         key_defaults=json.dumps({one: defaults[one] for one in names}),

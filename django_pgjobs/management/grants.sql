@@ -62,7 +62,7 @@ GRANT SELECT, INSERT, UPDATE (is_success, result), DELETE ON pgjobs_celery_chord
 GRANT SELECT, INSERT, UPDATE (size, returned, expires_at), DELETE ON pgjobs_celery_chords TO :"worker";
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"worker";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"worker";
-GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_by, group_by, key_defaults) ON pgjobs_declarations TO :"worker";
+GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults) ON pgjobs_declarations TO :"worker";
 GRANT INSERT ON pgjobs_gate_changes TO :"worker";
 GRANT SELECT ON pgjobs_id_ranges TO :"worker";
 GRANT SELECT ON pgjobs_job_pauses TO :"worker";
@@ -154,7 +154,7 @@ GRANT SELECT ON job_workers TO :"reader";
 GRANT SELECT (id, tenant_id, epoch, fence_token, created_at, scheduled_at, expires_at, started_at, locked_at, lease_expires, status, attempt, max_attempts, claims, generation, priority_worth, claim_order, priority, payload_version, losses, cancel_requested, is_probe, job_name, queue_name, locked_by, batch_id, held_cost, inspect_until, advanced_at, cancel_end_reason, cancel_cause_id) ON jobs_active TO :"reader";
 GRANT SELECT (id, tenant_id, fence_token, created_at, scheduled_at, expires_at, started_at, locked_at, completed_at, status, attempt, max_attempts, claims, generation, priority, payload_version, job_name, queue_name, locked_by, batch_id, error_class, fingerprint, end_reason, cause_id) ON jobs_completed TO :"reader";
 GRANT SELECT ON kept_epochs TO :"reader";
-GRANT SELECT (used_at, total, cost, expires_at) ON limit_uses TO :"reader";
+GRANT SELECT (used_at, total, cost, expires_at, last_tenant) ON limit_uses TO :"reader";
 GRANT SELECT ON limits TO :"reader";
 GRANT SELECT ON maintenance_leader TO :"reader";
 GRANT SELECT ON muted_errors TO :"reader";

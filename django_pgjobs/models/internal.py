@@ -241,6 +241,7 @@ class JobDeclaration(InternalModel):
     priority = models.SmallIntegerField(null=True)
     max_attempts = models.IntegerField(null=True)
     payload_version = models.SmallIntegerField(null=True)
+    unique_for = models.DurationField(null=True)
     unique_by = TextListField(null=True)
     group_by = TextListField(null=True)
     key_defaults = models.JSONField()

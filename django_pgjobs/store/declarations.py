@@ -14,6 +14,7 @@ class Declaration:
     """A row of ``pgjobs_declarations``. An option that is None doesn't apply.
 
     Attributes:
+        unique_for: an interval, as text.
         key_defaults: the handler's defaults for the arguments in the two keys, as JSON.
     """
 
@@ -22,6 +23,7 @@ class Declaration:
     priority: int | None = None
     max_attempts: int | None = None
     payload_version: int | None = None
+    unique_for: str | None = None
     unique_by: Sequence[str] | None = None
     group_by: Sequence[str] | None = None
     key_defaults: str = "{}"

@@ -56,6 +56,10 @@ def declare_other(**options):
     return other
 
 
+def succeed(order, currency="EUR"):
+    pass
+
+
 def migrate():
     emit_post_migrate_signal(0, False, "default")
 
@@ -229,3 +233,40 @@ def test_a_role_needs_no_new_grant(opted_in, may_read):
     assert stored() == (DECLARED | {"group_key": None} if may_read else PLAIN)
     run_jobs(raise_errors=False)
     assert CompletedJob.objects.get().max_attempts == 1
+
+
+@pytest.mark.parametrize("has_code", [True, False])
+@pytest.mark.parametrize("given", [{}, {"max_attempts": 5}])
+def test_a_stored_schedule_follows_a_later_declaration(opted_in, has_code, given):
+    job(name="pay", queue="old", max_attempts=5, **VERSION)(succeed)
+    row = operations.put_schedule("pay", name="pay", every=60, arguments={"order": 7}, **given)
+    del registry._definitions["pay"]
+    declare_pay()
+    migrate()
+    if not has_code:
+        del registry._definitions["pay"]
+
+    operations.run_schedule(row.pk)
+
+    assert stored() == DECLARED | given
+
+
+def by_python():
+    return enqueue("pay", {"order": 7}).id
+
+
+@pytest.mark.parametrize("unique_by", ["order", None])
+@pytest.mark.parametrize(("first", "then"), [(by_sql, by_python), (by_python, by_sql)])
+def test_sql_keeps_the_period_of_unique_for(opted_in, unique_by, first, then):
+    job(name="pay", unique_by=unique_by, unique_for="1h")(succeed)
+    migrate()
+    operations.cancel([first()])
+
+    holder = first()
+    assert then() == holder
+    assert len(run_jobs()) == 1
+    assert then() == holder
+
+    with connection.cursor() as cursor:
+        cursor.execute("UPDATE job_keys SET expires_at = taken_at")
+    assert then() != holder

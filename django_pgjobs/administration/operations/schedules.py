@@ -179,7 +179,7 @@ def put_schedule(
     reason = as_reason(reason)
     schedule = declared(
         registry.get(job if isinstance(job, str) else job.name),
-        ScheduleOptions(**options),
+        given := ScheduleOptions(**options),
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=get_settings().max_payload_bytes,
@@ -190,6 +190,12 @@ def put_schedule(
             permission=CHANGE_SCHEDULE,
         )
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
+    if get_settings().sql_declared_options:
+        # Copies would go stale, and a scheduler without the code reads the stored declaration.
+        columns |= {"priority": given.priority, "max_attempts": given.max_attempts}
+        # The queue can decide on which shard the row is.
+        if not get_settings().shards:
+            columns["queue_name"] = given.queue or ""
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])

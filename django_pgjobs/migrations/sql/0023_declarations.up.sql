@@ -8,6 +8,7 @@ CREATE TABLE pgjobs_declarations (
     priority         smallint,
     max_attempts     integer,
     payload_version  smallint,
+    unique_for       interval,
     -- The names of the arguments in each key. An empty unique_by allows one job.
     unique_by        text[],
     group_by         text[],

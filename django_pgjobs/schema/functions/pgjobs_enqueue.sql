@@ -1,6 +1,6 @@
 -- Public: enqueues a job from SQL, in the caller's transaction.
 --
--- It returns the job's id, or that of the unfinished job that holds the key. It takes the key of an expired job. A
+-- It returns the job's id, or that of the job that holds the key. It takes the key of an expired job. A
 -- workflow's child that it returns is spared by cancel(children=True), as in record_needs.sql. An option that is
 -- null comes from pgjobs_declarations.
 CREATE FUNCTION pgjobs_enqueue(
@@ -23,6 +23,8 @@ DECLARE
     job_id bigint;
     declared pgjobs_declarations;
     new_meta jsonb;
+    holder_id bigint;
+    former_id bigint;
 BEGIN
     IF jsonb_typeof(arguments) IS DISTINCT FROM 'object' THEN
         RAISE EXCEPTION 'The arguments of % must be an object with the names of parameters as keys.', job_name
@@ -48,6 +50,28 @@ BEGIN
         group_key := pgjobs_key(declared.key_defaults || arguments, VARIADIC declared.group_by);
     END IF;
     LOOP
+        IF declared.unique_for IS NOT NULL THEN
+            -- As in take_keys.sql. One snapshot, so that a job that is finishing is seen in one of its tables.
+            SELECT coalesce(
+                    (SELECT holder.id FROM @indexed_holder(tenant, job_name, idempotency_key) AS holder),
+                    @finished_holder(tenant, job_name, idempotency_key, '-infinity')
+                ),
+                (SELECT former.job_id FROM @key_period(tenant, job_name, idempotency_key) AS former)
+            INTO holder_id, former_id;
+            IF holder_id IS NULL THEN
+                INSERT INTO job_keys AS kept (@key_columns())
+                VALUES (tenant, job_name, idempotency_key, 0, statement_timestamp(), statement_timestamp() + declared.unique_for)
+                ON CONFLICT ON CONSTRAINT job_keys_pkey DO UPDATE
+                SET taken_at = excluded.taken_at, expires_at = excluded.expires_at
+                WHERE kept.expires_at <= statement_timestamp() OR kept.job_id = former_id;
+                CONTINUE WHEN NOT FOUND;
+            END IF;
+        ELSIF idempotency_key IS NOT NULL AND has_table_privilege('job_places'::text, 'SELECT') THEN
+            -- A job's next run, or one that replace has added, has its key outside the unique index.
+            IF EXISTS (SELECT FROM job_places WHERE job_places.gate = @key_gate(tenant, job_name, idempotency_key)) THEN
+                holder_id := @unfinished_holder(tenant, job_name, idempotency_key);
+            END IF;
+        END IF;
         INSERT INTO jobs_active AS job (
             epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
             job_name, queue_name, idempotency_key, group_key, payload, payload_version, meta
@@ -65,9 +89,14 @@ BEGIN
             )::bigint,
             job_name, queue, idempotency_key, group_key, arguments, payload_version, new_meta
         FROM jobs_epoch
+        WHERE holder_id IS NULL
         ON CONFLICT DO NOTHING
         RETURNING job.id INTO job_id;
         IF job_id IS NOT NULL THEN
+            IF declared.unique_for IS NOT NULL THEN
+                UPDATE job_keys AS kept SET job_id = job_id
+                WHERE kept.tenant_id = tenant AND kept.job_name = job_name AND kept.idempotency_key = idempotency_key;
+            END IF;
             IF group_key IS NOT NULL THEN
                 INSERT INTO job_places (gate, job_id) VALUES ('group ' || tenant || '/' || group_key, job_id);
             END IF;
@@ -80,8 +109,7 @@ BEGIN
             WHERE job.tenant_id = tenant
                 AND job.job_name = pgjobs_enqueue.job_name
                 AND job.idempotency_key = pgjobs_enqueue.idempotency_key
-                AND job.expires_at <= statement_timestamp()
-                AND job.started_at IS NULL;
+                AND @is_too_late(job, statement_timestamp());
         EXCEPTION WHEN insufficient_privilege THEN
             -- A role that may only insert jobs still gets the holder.
             NULL;
@@ -92,6 +120,7 @@ BEGIN
         WHERE job.tenant_id = tenant
             AND job.job_name = pgjobs_enqueue.job_name
             AND job.idempotency_key = pgjobs_enqueue.idempotency_key;
+        job_id := coalesce(holder_id, job_id);
         IF job_id IS NOT NULL THEN
             BEGIN
                 INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)

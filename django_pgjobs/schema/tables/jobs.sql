@@ -11,6 +11,7 @@
 -- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
+-- | `expiring_claim` | The retry after this claim must start by `expires_at`. |
 -- | `prepaid` | It continues work that its rate limits have counted. |
 -- | `provisional_attempts` | Its `max_attempts` gives way to a declaration of 1 when it starts. |
 -- | `celery` | It is a Celery task with this id. |
@@ -74,8 +75,8 @@ CREATE TABLE jobs_active (
     -- Its batch.
     -- Also: its own id means that it is in no batch, but has dependents.
     batch_id           bigint,
-    -- The gate that blocks it: 'limit NAME/KEY', 'group TENANT/KEY', 'job ID', 'batch ID', 'breaker NAME' or
-    -- 'job-pause NAME'.
+    -- The gate that blocks it: 'limit NAME' or 'limit NAME/KEY', as in 'limit hourly' and 'limit mail/"x"';
+    -- 'group TENANT/KEY', 'job ID', 'batch ID', 'breaker NAME', 'breaker NAME/KEY' or 'job-pause NAME'.
     -- Also: 'key superseded' never opens, and means that the job is about to be cancelled.
     held_by            text        COLLATE "C",
     -- How many permits it has waited for. Stays when it is unblocked.
@@ -208,9 +209,9 @@ CREATE TABLE jobs_completed (
     meta             jsonb,
     -- Why it is dead or cancelled; see docs/reference/states.md.
     end_reason       text,
-    -- The job or batch that caused that.
+    -- The job that caused that. For 'parent_failed', it can be a batch.
     cause_id         bigint,
-    -- The gate that blocked it when it expired.
+    -- The gate that blocked it when it expired, as in held_by. An erasure clears it, because keys come from arguments.
     cause_gate       text,
 
     CONSTRAINT jobs_completed_pkey PRIMARY KEY (id, completed_at),
@@ -287,6 +288,7 @@ CREATE TABLE pgjobs_declarations (
     priority         smallint,
     max_attempts     integer,
     payload_version  smallint,
+    unique_for       interval,
     -- The names of the arguments in each key. An empty unique_by allows one job.
     unique_by        text[],
     group_by         text[],
