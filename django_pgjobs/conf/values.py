@@ -76,8 +76,8 @@ class PgJobsSettings:
     #: Whether ``sys.exit(0)`` completes a job, as does a return without having seen a
     #: cancellation, and whether reading a result that wasn't stored raises instead of giving None.
     exact_outcomes: bool = False
-    #: Whether ``replace=True`` also cancels the old job's children, keeps its dependencies, and
-    #: applies an explicit ``at`` or ``delay``.
+    #: Whether ``replace=True`` also stops the old job's steps, cancels its children, keeps its
+    #: dependencies, and applies an explicit ``at``, ``delay`` or ``expires``.
     full_replace: bool = False
     #: Whether a running unique job can enqueue its next run, with a delay or other arguments.
     unique_next_run: bool = False
@@ -172,8 +172,8 @@ class PgJobsSettings:
     statement_timeout: timedelta = timedelta(seconds=30)
     #: How long a graceful shutdown waits for running jobs.
     shutdown_timeout: timedelta = timedelta(seconds=30)
-    #: How long a handler may overrun its timeout before its thread is abandoned or its process is
-    #: killed. In a process, it also applies after a cancellation.
+    #: How long a handler may overrun its timeout before it is halted or its process is killed.
+    #: In a process, it also applies after a cancellation.
     timeout_grace: timedelta = timedelta(seconds=10)
     #: Time between runs of the reaper, which ends attempts whose lease has expired.
     reaper_interval: timedelta = timedelta(seconds=5)
