@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 
 from django.db.models import QuerySet
 from django.utils.text import Truncator
@@ -19,12 +19,22 @@ from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, Q
 from ...store.execute import Executor
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.upkeep import read_clock
-from ...store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
+from ...store.monitoring.jobs import (
+    Locker,
+    TenantCap,
+    count_ahead,
+    count_in_flight,
+    find_locker,
+    list_caps,
+)
 from ...store.monitoring.transactions import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
 from .holds import count_jobs, explain_breaker, span
+
+#: How many job names are listed for busy workers.
+_NAMES_LISTED: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -248,7 +258,7 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 
 def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) -> str:
-    """Say whether the workers of a job's queue have a free slot."""
+    """Say whether the workers of a job's queue have a free slot, or else which jobs fill them."""
     if has_free_slot:
         text = _(
             "Nothing is blocking job #%(job)d, and the workers for its queue have free slots."
@@ -258,4 +268,12 @@ def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) 
         "All workers for queue '%(queue)s' are busy (%(workers)d of %(workers)d). Start more, or "
         "check what they are running."
     )
-    return text % {"queue": job.queue_name, "workers": len(snapshot.workers_of(job.queue_name))}
+    workers = [worker.pk for worker in snapshot.workers_of(job.queue_name)]
+    busy = text % {"queue": job.queue_name, "workers": len(workers)}
+    tenant_id = job.tenant_id if snapshot.is_limited else None
+    counts = count_in_flight(
+        snapshot.connection, workers, tenant_id=tenant_id, limit=_NAMES_LISTED
+    )
+    names = ", ".join(f"{one.job_name} ({one.jobs})" for one in counts)
+    jobs = _("Their jobs in flight include: %(names)s.") % {"names": names}
+    return f"{busy} {jobs}" if counts else busy

@@ -12,6 +12,14 @@ from .transactions import read_now
 
 
 @dataclass(frozen=True, slots=True)
+class NameCount:
+    """The number of jobs with one name."""
+
+    job_name: str
+    jobs: int
+
+
+@dataclass(frozen=True, slots=True)
 class Locker:
     """A session that has locked a job's row, and how long its transaction has been open."""
 
@@ -74,6 +82,14 @@ def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
     """Return how many jobs are ahead of a job. See sql/observe/count_ahead.sql."""
     params = {"job_id": job_id, "limit": limit}
     return int(fetch_value(connection, "observe/count_ahead", params))
+
+
+def count_in_flight(
+    connection: Executor, worker_ids: list[str], *, tenant_id: int | None, limit: int
+) -> list[NameCount]:
+    """Count the jobs of some workers by name. See sql/observe/count_in_flight.sql."""
+    params = {"worker_ids": worker_ids, "tenant_id": tenant_id, "limit": limit}
+    return fetch_rows(connection, "observe/count_in_flight", params, NameCount)
 
 
 def read_usual_times(
