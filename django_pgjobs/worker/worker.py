@@ -219,6 +219,7 @@ class Worker:
                 vital_loops.remove(own)
                 return reason
             checks += 1
+            self._pools.check_gil()
             if len(self._feeds) > 1:
                 for feed in self._feeds:
                     feed.set_aside_unwritten()

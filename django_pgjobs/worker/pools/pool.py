@@ -22,6 +22,8 @@ from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.sharing import share_nothing
 from ..run.snapshots import Snapshot
 from ..watchdog import StallDetector, run_aside, running_aside
+from .gil_watch import GilWatch
+from .threads import ThreadPool
 
 _pool_of: Final = attrgetter("pool")
 
@@ -99,6 +101,7 @@ class PoolGroup:
         self._pools = pools
         self._force_stop = force_stop
         self._watch = watch
+        self._gil = GilWatch()
 
     @property
     def is_busy(self) -> bool:
@@ -144,6 +147,11 @@ class PoolGroup:
         # A worker that stops in an outage may still record the outcome, so its timeout applies.
         if not (attempt.has_ended or attempt.context.is_stopping):
             run_aside(self._force_stop, attempt)
+
+    def check_gil(self) -> None:
+        """Look for handlers whose Python code slows the other threads."""
+        if isinstance(threads := self._pools[THREADS], ThreadPool):
+            self._gil.check(threads.list_competing())
 
     def stall_detector(self, limit: timedelta) -> StallDetector:
         """Return a detector of a hang in the timer thread."""

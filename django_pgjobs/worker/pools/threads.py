@@ -50,6 +50,8 @@ class ThreadPool:
         self._numbers = itertools.count(1)
         # When an attempt was last submitted or started.
         self._last_activity = 0.0
+        # The thread that last started an attempt.
+        self._last_started = 0
 
     @property
     def is_busy(self) -> bool:
@@ -60,6 +62,13 @@ class ThreadPool:
     def stuck(self) -> int:
         """The number of abandoned threads that are still running."""
         return len(self._abandoned)
+
+    def list_competing(self) -> dict[int, Attempt]:
+        """Return the running attempts by thread, if any other job has run beside them."""
+        running = self._running.copy()
+        if len(running) > 1 or self._last_started not in running:
+            return running
+        return {}
 
     def start(self) -> None:
         """Start the threads."""
@@ -162,6 +171,7 @@ class ThreadPool:
             attempt = self._waiting.get()
             if attempt is None:
                 return
+            self._last_started = ident
             self._running[ident] = attempt
             self._last_activity = monotonic()
             return_connections()

@@ -1,0 +1,75 @@
+"""GIL contention: name the jobs whose Python code slows the other threads of a worker.
+
+While this code runs, every other thread stands where it gave up the GIL. One that waits, or runs
+C code without the GIL, is in the middle of a call. One that stands at the end of a loop or the
+start of a function was preempted: it had kept another thread waiting for a whole switch interval.
+A thread's CPU time could not tell Python code from such C code.
+"""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections import deque
+from collections.abc import Mapping
+from dis import opmap
+from threading import get_ident
+from time import perf_counter
+from typing import Final
+
+from ..attempts import Attempt
+from ..run.handler_call import call
+from ..run.reporting import log_aside
+from ..run.stacks import is_inside
+from ..watchdog import reading_frames
+
+#: The instructions at which a thread gives up the GIL only if it has to.
+_PREEMPTIONS: Final = frozenset(
+    code for name, code in opmap.items() if name == "RESUME" or "JUMP_BACKWARD" in name
+)
+
+#: A job is named when this many of the recent checks have found it preempted.
+_SIGHTINGS: Final = 5
+_RECENT_CHECKS: Final = 30
+
+#: Seconds that a handler must have run. A thread is also preempted in a series of tiny jobs.
+_SHORTEST_RUN: Final = 0.1
+
+_MESSAGE: Final = (
+    "Job %s is CPU-bound: its Python code holds the GIL and slows down this worker's other jobs. "
+    'Run it in the process pool, with @job(pool="processes") or pgjobs_worker --pool processes.'
+)
+
+
+class GilWatch:
+    """Samples the threads of handlers, and warns once for each job name."""
+
+    def __init__(self) -> None:
+        self._recent: deque[set[str]] = deque(maxlen=_RECENT_CHECKS)
+        self._named: set[str] = set()
+
+    def check(self, running: Mapping[int, Attempt]) -> None:
+        """Take one sample of these attempts, which are given by thread."""
+        self._recent.append(names := _find_preempted(running))
+        for name in names - self._named:
+            if sum(name in seen for seen in self._recent) >= _SIGHTINGS:
+                self._named.add(name)
+                log_aside(logging.WARNING, _MESSAGE, name)
+
+
+def _find_preempted(running: Mapping[int, Attempt]) -> set[str]:
+    if not running or not getattr(sys, "_is_gil_enabled", lambda: True)():
+        return set()
+    now = perf_counter()
+    with reading_frames():
+        frames = sys._current_frames()
+    # This call's own frame would form a cycle, which keeps the handlers' variables alive.
+    del frames[get_ident()]
+    return {
+        attempt.job.job_name
+        for ident, frame in frames.items()
+        if (attempt := running.get(ident))
+        and now - (attempt.started_at or now) >= _SHORTEST_RUN
+        and frame.f_code.co_code[frame.f_lasti] in _PREEMPTIONS
+        and is_inside(ident, call.__code__)
+    }
