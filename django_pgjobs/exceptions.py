@@ -237,7 +237,7 @@ class EventRefused(PgJobsError):
     """An outbox target rejected an event. It is retried, as after any other error."""
 
     #: False if the fault is in this event or its address, so that no circuit breaker counts it.
-    _is_outage = True
+    is_outage = True
 
 
 class ResultNotStored(PgJobsError):

@@ -12,7 +12,6 @@ from typing import Any
 from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
-from ..exceptions import EventRefused
 from ..parsing import Duration
 from ..producer.brokers import connect, default_transport_options, disconnect
 from .deadlines import (
@@ -24,7 +23,7 @@ from .deadlines import (
     send_in_turn,
 )
 from .events import CONTENT_TYPE, Event
-from .targets import Target
+from .targets import Target, refusal
 
 
 class MessageQueue(Target):
@@ -150,7 +149,7 @@ class _Client:
             **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
         if self._returned:
-            return EventRefused(f"No queue is bound to the routing key {event.address!r}.")
+            return refusal(f"No queue is bound to the routing key {event.address!r}.")
         return None
 
     def _declare(self, entity: Exchange | Queue) -> None:

@@ -11,11 +11,10 @@ from typing import Any, Final
 import nats
 from nats.aio.client import Client
 
-from ..exceptions import EventRefused
 from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
-from .targets import AsyncTarget, PerLoop
+from .targets import AsyncTarget, PerLoop, refusal
 
 #: Automatic reconnects would hide an outage, and send() reconnects when it needs to. The limits
 #: are for the first connection, which nats-py would otherwise try for two minutes.
@@ -81,7 +80,7 @@ class JetStream(AsyncTarget):
         headers = {"Nats-Msg-Id": f"{event.source}/{event.uid}", "Content-Type": CONTENT_TYPE}
         # nats-py checks the size without headers. The server counts them, and disconnects.
         if (size := len(body) + _size_of(headers)) > client.max_payload:
-            raise EventRefused(
+            raise refusal(
                 f"The event has {size} bytes, but NATS's max_payload is {client.max_payload}."
             )
         await client.jetstream().publish(

@@ -14,6 +14,7 @@ from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
 from ..conf import get_settings
+from ..exceptions import EventRefused
 from ..parsing import parse_integer
 from ..suggestions import suggest
 from .events import Event
@@ -186,3 +187,10 @@ def _clear_cache(*, setting: str, **kwargs: Any) -> None:
 
 
 setting_changed.connect(_clear_cache, dispatch_uid="django_pgjobs.outbox")
+
+
+def refusal(message: str, *, is_outage: bool = False) -> EventRefused:
+    """Return the error for a refused event. Only an outage counts against the target's breaker."""
+    error = EventRefused(message)
+    error.is_outage = is_outage
+    return error

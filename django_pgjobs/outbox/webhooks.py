@@ -15,13 +15,12 @@ from urllib.parse import urlsplit
 
 import urllib3
 
-from ..exceptions import EventRefused
 from ..outcomes import Cancel, Retry
 from ..parsing import Duration, parse_retry_after
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
 from .http_requests import HOOKS, Request, new_pools
-from .targets import Target
+from .targets import Target, refusal
 
 #: Concurrent requests per chunk: to one server, and in all. A slow server leaves room for others.
 _SERVER_CONCURRENCY: Final = 20
@@ -32,6 +31,10 @@ _SUCCESS: Final = 2
 
 #: The status codes for which Retry-After is honored.
 _LATER: Final = (429, 503)
+
+#: The status codes that count against a host. Any other is about one URL or one event.
+_SERVER_ERROR: Final = 500
+_OVERLOADED: Final = (408, 429)
 
 #: The status code with which a receiver unsubscribes.
 _GONE: Final = 410
@@ -180,7 +183,8 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     if response.status == _GONE:
         return Cancel(message)
     pause = _pause_of(response) if response.status in _LATER else None
-    error = Retry(message, delay=pause) if pause else EventRefused(message)
+    is_outage = response.status >= _SERVER_ERROR or response.status in _OVERLOADED
+    error = Retry(message, delay=pause) if pause else refusal(message, is_outage=is_outage)
     # Each status code gets its own fingerprint.
     vars(error)["status_code"] = response.status
     return error

@@ -60,6 +60,7 @@ class Ending:
             continues the same work, so its rate limits don't charge it again.
         successful_calls: How many parts of the attempt count as successes for its breaker.
         retries_call: Such a part has failed, and the snooze is its backoff. That is no suspension.
+        is_refusal: The service works, but refused this call. Its breaker counts a success.
         exhausted_gate: A limit under which no job may start for the time ``exhausted_for``.
     """
 
@@ -85,6 +86,7 @@ class Ending:
     is_suspension: bool = False
     successful_calls: int = 0
     retries_call: bool = False
+    is_refusal: bool = False
     exhausted_gate: str | None = None
     exhausted_for: timedelta | None = None
 

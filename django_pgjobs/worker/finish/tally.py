@@ -226,7 +226,7 @@ def _open_breakers(connection: psycopg.Connection[Any]) -> None:
 
 def _calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
-    if not isinstance(outcome, Ending):
+    if not isinstance(outcome, Ending) or outcome.is_refusal:
         return [False]
     return [False] * outcome.successful_calls + [True] * _is_failure(outcome)
 
