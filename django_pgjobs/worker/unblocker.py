@@ -15,7 +15,6 @@ from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import Registry
 from ..gate_names import LIMIT
-from ..producer.turns import TenantTurns
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
@@ -47,7 +46,6 @@ class Unblocker:
         self._prefer = prefer
         self._listen = listen
         self._due: dict[str, tuple[float, int]] = {}
-        self._turns = TenantTurns()
         self._changing = threading.Lock()
 
     def due_in(self) -> float | None:
@@ -70,14 +68,6 @@ class Unblocker:
         """Unblock jobs that may have been waiting for the ``ended`` attempts."""
         self.unblock(connection, gates_held_by(ended))
 
-    def unblock_after_refusal(
-        self, connection: psycopg.Connection[Any], refused: Iterable[ClaimedJob]
-    ) -> None:
-        """Unblock jobs at the gates of jobs that couldn't start, whose tenants keep their turn."""
-        with self._changing:
-            gates = self._turns.recall(gates_held_by(refused))
-        self.unblock(connection, gates)
-
     def unblock(self, connection: psycopg.Connection[Any], gates: Mapping[str, int]) -> int:
         """Unblock jobs and return how many. ``gates`` maps each to the tenant it served last."""
         queues = self.make_pending(connection, gates)
@@ -91,7 +81,7 @@ class Unblocker:
         if not gates:
             return {}
         unblocked = unblock_waiting(connection, gates)
-        self._note_times(unblocked.limits)
+        self._note_times(unblocked.limits, gates)
         return unblocked.queues
 
     def announce(self, connection: psycopg.Connection[Any], queues: Mapping[str, int]) -> None:
@@ -109,14 +99,13 @@ class Unblocker:
             after = lines[-1]
         return unblocked
 
-    def _note_times(self, limits: list[UnblockedLimit]) -> None:
+    def _note_times(self, limits: list[UnblockedLimit], gates: Mapping[str, int]) -> None:
         with self._changing:
-            self._turns.note(limits)
             for limit in limits:
                 self._due.pop(limit.gate, None)
                 if limit.opens_in is not None:
                     at = monotonic() + limit.opens_in.total_seconds()
-                    self._due[limit.gate] = (at, limit.last_tenant)
+                    self._due[limit.gate] = (at, gates[limit.gate])
 
 
 def gates_held_by(jobs: Iterable[ClaimedJob]) -> dict[str, int]:

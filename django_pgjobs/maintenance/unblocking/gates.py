@@ -11,7 +11,6 @@ from typing import Any
 import psycopg
 
 from ...gate_names import BATCH, JOB, LIMIT
-from ...producer.turns import TenantTurns
 from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
@@ -45,7 +44,6 @@ class GateKeeper:
     # Limits have their own cursor, so that a large number of blocked dependents cannot delay them.
     _after: str = field(default="", init=False)
     _after_limit: str = field(default=LIMIT, init=False)
-    _turns: TenantTurns = field(default_factory=TenantTurns, init=False)
     _last_unblocked: dict[JobId, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
@@ -53,8 +51,7 @@ class GateKeeper:
         refilled = prune_uses(connection, limit=batch_size)
         lines = [*self._next_lines(connection), *refilled]
         unblocked = Counter(self._recall_stalled(connection, batch_size))
-        called = unblock_waiting(connection, self._turns.recall(dict.fromkeys(lines, 0)))
-        self._turns.note(called.limits)
+        called = unblock_waiting(connection, dict.fromkeys(lines, 0))
         self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
         queues, is_full = unblocked + called.queues, len(refilled) >= batch_size
         report = report_unblocked(connection, queues, listen=self.listen, is_full=is_full)

@@ -19,7 +19,7 @@
 -- Returns `id` of each job that may not start, with the `gate` and `cost` of a limit that lacks capacity
 -- for it, and whether that limit `has_row`. A job whose lease is lost may not start either.
 -- Locks   new rows, and the reservations of admitted jobs.
--- Index   jobs_active_pkey, jobs_active_lines
+-- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
 ),
@@ -91,6 +91,7 @@ judged AS MATERIALIZED (
     SELECT asked.id,
         asked.fence_token,
         asked.gate,
+        asked.tenant_id,
         least(asked.cost, rooms.most) AS cost,
         rooms.period IS NOT NULL AS has_row,
         asked.is_prepaid,
@@ -123,6 +124,7 @@ passed AS MATERIALIZED (
     SELECT judged.id,
         judged.fence_token,
         judged.gate,
+        judged.tenant_id,
         judged.cost,
         judged.is_prepaid
     FROM judged
@@ -140,12 +142,22 @@ seated AS (
     WHERE rooms.seats IS NOT NULL
 ),
 used AS (
-    INSERT INTO limit_uses (gate, used_at, total, cost, expires_at)
+    INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
     SELECT rooms.gate,
         rooms.now,
         rooms.total + sum(passed.cost),
         sum(passed.cost),
-        rooms.now + rooms.period
+        rooms.now + rooms.period,
+        -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
+        (
+            SELECT served.tenant_id
+            FROM passed AS served
+            WHERE served.gate = rooms.gate
+                AND NOT served.is_prepaid
+            GROUP BY served.tenant_id
+            ORDER BY count(*) DESC, served.tenant_id <= @last_served(rooms.gate) DESC, served.tenant_id DESC
+            LIMIT 1
+        )
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.uses IS NOT NULL

@@ -1,7 +1,7 @@
 -- unblock_limits: unblock as many jobs at the given limits as there is capacity for.
 --
 -- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
--- after_tenants  bigint[]     for each gate, the tenant that was served last
+-- after_tenants  bigint[]     for each gate, the tenant that was served last, as far as the caller knows
 -- now            timestamptz  null for the server's clock; only tests pass a value
 --
 -- This is a hint: an unblocked job is claimed like any other, and its limits are checked again. So it
@@ -12,10 +12,10 @@
 -- last, and unblocks an equal number of jobs for each. A job that needs more permits than are free holds
 -- back the jobs behind it, so that it does not starve.
 --
--- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null),
--- `last_tenant` (the one served last) and `opens_in` (the time until a counted use or an exhaustion expires, or null).
+-- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null)
+-- and `opens_in` (the time until a counted use or an exhaustion expires, or null).
 -- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
--- Index   jobs_active_lines
+-- Index   jobs_active_lines, limit_uses_pkey
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
         set_config('synchronous_commit', 'off', true)
@@ -29,7 +29,11 @@ reserved AS MATERIALIZED (
 ),
 rooms AS MATERIALIZED (
     SELECT named.gate,
-        named.after_tenant,
+        -- A rate has one turn for all processes. A concurrency permit passes on from the tenant that has freed it.
+        coalesce(
+            CASE WHEN room.uses = least(room.seats, room.uses) THEN @last_served(named.gate) END,
+            named.after_tenant
+        ) AS after_tenant,
         coalesce(least(room.seats, room.uses) - coalesce(reserved.cost, 0), 9223372036854775807) AS size,
         CASE WHEN room.uses < coalesce(room.seats, room.most) THEN coalesce(room.seats - coalesce(reserved.cost, 0), room.most) END AS prepaid_size,
         -- How many jobs to examine. Each may need more than one permit.
@@ -97,7 +101,6 @@ tenants AS MATERIALIZED (
 line AS MATERIALIZED (
     SELECT tenants.gate,
         tenants.size,
-        tenants.tenant_id,
         tenants.step,
         job.id,
         least(coalesce(job.held_cost, 1), tenants.most) AS cost,
@@ -121,7 +124,6 @@ line AS MATERIALIZED (
 next AS MATERIALIZED (
     SELECT line.gate,
         line.id,
-        line.tenant_id,
         line.size,
         sum(line.cost) OVER (PARTITION BY line.gate ORDER BY line.position, line.step) AS upto
     FROM line
@@ -183,17 +185,6 @@ swept AS (
 SELECT rooms.gate,
     ARRAY(SELECT unblocked.queue_name FROM unblocked WHERE unblocked.gate = rooms.gate) AS queues,
     (SELECT unblocked.id FROM unblocked WHERE unblocked.gate = rooms.gate LIMIT 1) AS job_id,
-    coalesce(
-        (
-            SELECT next.tenant_id
-            FROM next
-            WHERE next.gate = rooms.gate
-                AND next.upto <= next.size
-            ORDER BY next.upto DESC
-            LIMIT 1
-        ),
-        rooms.after_tenant
-    ) AS last_tenant,
     CASE WHEN EXISTS (SELECT FROM tenants WHERE tenants.gate = rooms.gate) OR rooms.size <= 0
         THEN rooms.opens_in
     END AS opens_in

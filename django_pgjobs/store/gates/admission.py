@@ -81,14 +81,12 @@ class UnblockedLimit:
     Attributes:
         queues: the queue of each unblocked job.
         job_id: one of the unblocked jobs.
-        last_tenant: the tenant that was served last in the round robin.
         opens_in: the time until a rate limit may have capacity again.
     """
 
     gate: str
     queues: list[str]
     job_id: JobId | None
-    last_tenant: int
     opens_in: timedelta | None
 
 

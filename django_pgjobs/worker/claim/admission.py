@@ -348,7 +348,7 @@ class Admission:
             self._release(left)
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
-        self._unblocker.unblock_after_refusal(connection, jobs)
+        self._unblocker.unblock_after(connection, jobs)
         if any(job.refused_by == SUPERSEDED for job in jobs):
             self._unblocker.unblock(connection, {SUPERSEDED: 0})
 
