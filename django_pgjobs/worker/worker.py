@@ -24,7 +24,7 @@ from random import Random, SystemRandom
 from time import monotonic
 from typing import ClassVar, Final
 
-from ..definitions.pools import PROCESSES
+from ..definitions.pools import ASYNC
 from ..definitions.registry import Registry
 from ..sentry import require_scrubbing
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
@@ -91,7 +91,7 @@ class Worker:
         wanted = pools_wanted(registry, options.pool)
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
-        sizes = {n: size for n, size in options.sizes.items() if n in {*wanted, PROCESSES}}
+        sizes = {n: size for n, size in options.sizes.items() if n in wanted or n != ASYNC}
         self._routing = self._routing_class(registry, options.pool, sizes)
         self._capacity = Capacity(
             sizes,

@@ -151,19 +151,27 @@ class Admission:
         return max(room, self._reach) if room > 0 else room
 
     def admit(
-        self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
+        self,
+        connection: psycopg.Connection[Any],
+        jobs: list[ClaimedJob],
+        *,
+        is_bypass: bool = False,
     ) -> list[ClaimedJob]:
-        """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency."""
+        """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency.
+
+        A bypass claims only what has room, even if its queue has none.
+        """
         jobs = self._without_late_children(connection, jobs)
         jobs = self._without_late_retries(connection, jobs)
         refusals = self._ask(connection, jobs)
-        if self._reach:
+        if self._reach and not is_bypass:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
         admitted = jobs
         if refusals:
             self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
             admitted = [job for job in jobs if job.id not in refusals]
-        self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
+        if not is_bypass:
+            self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
         if self._debounced:
             debounced = [job.id for job in jobs if job.job_name in self._debounced]
             update_outdated(connection, debounced)
