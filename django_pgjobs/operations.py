@@ -20,7 +20,7 @@ from uuid import UUID, uuid4
 from .administration import bulk, operations
 from .administration.access.actors import Actor
 from .administration.bulk import Pace, Preview
-from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
+from .administration.filters import UnfinishedFilter, UnsuccessfulFilter, require_selection
 from .administration.inputs import (
     Filter,
     check_filter,
@@ -317,6 +317,7 @@ def start_bulk_action(
     ``queue``, a new ``job`` name, or both.
     """
     options = read_bulk_options(action, matching, at, queue, job)
+    require_selection(matching)
     ask = partial(bulk.ask, reason=reason, options=options, pace=pace, request_id=uuid4().hex)
     parts = ask_each(
         lambda: ask(user, action, matching, total=bulk.count_jobs(user, matching).count).pk

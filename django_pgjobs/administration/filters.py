@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Final, TypeAlias
 
 from django.utils import timezone
 
+from ..conf import get_settings
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
@@ -61,6 +62,7 @@ class UnfinishedFilter:
         status: a stored status value, such as ``pending``.
         since: enqueued at or after this aware datetime.
         until: enqueued before this aware datetime.
+        all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
 
     Raises:
         OperationError: a value is invalid.
@@ -73,6 +75,7 @@ class UnfinishedFilter:
     status: str | None = None
     since: datetime | None = None
     until: datetime | None = None
+    all: bool = False
 
     def __post_init__(self) -> None:
         make_plain(self)
@@ -109,6 +112,7 @@ class UnsuccessfulFilter:
         fingerprint: the fingerprint of the job's last error.
         since: finished at or after this aware datetime.
         until: finished before this aware datetime.
+        all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
 
     Raises:
         OperationError: a value is invalid.
@@ -122,6 +126,7 @@ class UnsuccessfulFilter:
     fingerprint: str | None = None
     since: datetime | None = None
     until: datetime | None = None
+    all: bool = False
 
     def __post_init__(self) -> None:
         make_plain(self)
@@ -150,6 +155,23 @@ class UnsuccessfulFilter:
 #: Selects jobs in batches. ``find`` returns the next matches with ``after_id < id <= until_id``,
 #: and with ``tenants`` only their jobs, whatever the filter says.
 JobFilter: TypeAlias = ChosenJobs | UnfinishedFilter | UnsuccessfulFilter
+
+
+def require_selection(wanted: JobFilter) -> None:
+    """Refuse a filter whose values are all missing, as after an unset variable or a blank form.
+
+    Raises:
+        OperationError: the filter is empty, and ``PGJOBS["REQUIRE_SELECTION"]`` is on.
+    """
+    if not get_settings().require_selection or isinstance(wanted, ChosenJobs) or wanted.all:
+        return
+    # A filter for finished jobs always has a status.
+    ignored = {"all", "status"} if isinstance(wanted, UnsuccessfulFilter) else {"all"}
+    if all(getattr(wanted, one.name) is None for one in fields(wanted) if one.name not in ignored):
+        raise OperationError(
+            f"The filter would select all {wanted.status or 'unfinished'} jobs, so nothing was "
+            "changed. Specify a value such as job or tenant, or all=True (all=1 in a request)."
+        )
 
 
 def search(
@@ -191,6 +213,8 @@ def _tenants(wanted: int | None, allowed: frozenset[int] | None) -> list[int] | 
 
 
 def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]) -> None:
+    if type(wanted.all) is not bool:
+        raise OperationError(f"all must be True or False, not {wanted.all!r}.")
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
     for name in ("tenant", "batch"):

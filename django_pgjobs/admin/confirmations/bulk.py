@@ -31,7 +31,13 @@ from ...administration.bulk import Preview
 from ...administration.bulk.previews import preview_shard
 from ...administration.dependents import describe_dependents
 from ...administration.enqueue_notes import warn_of_queue
-from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ...administration.filters import (
+    ChosenJobs,
+    JobFilter,
+    UnfinishedFilter,
+    UnsuccessfulFilter,
+    require_selection,
+)
 from ...administration.operations.selection import find_batches
 from ...conf import get_settings
 from ...exceptions import OperationError
@@ -125,6 +131,9 @@ class BulkConfirmation(Confirmation[Selection]):
         # Exclude jobs that arrive after the confirmation is shown.
         query["until"] = query.get("until") or local_time().isoformat()
         try:
+            if request.method == "POST":
+                # The form of a confirmation passes, because its URL has the cutoff.
+                require_selection(parse_filter(request.GET, self.filter))
             # A GET needs no cutoff yet, and without one the count can be an index-only scan.
             wanted = parse_filter(query if request.method == "POST" else request.GET, self.filter)
             previews, unreachable = ask_available_shards(
@@ -212,6 +221,7 @@ class BulkConfirmation(Confirmation[Selection]):
             raise BadRequest("Send the whole filter in the request body, without job ids.")
         try:
             wanted = _restrict(page, request, parse_filter(query, self.filter))
+            require_selection(wanted)
         except OperationError as error:
             return page.render(request, self.template, title=self.label, problem=str(error))
         kind = bulk.KINDS[self.name]

@@ -61,6 +61,8 @@ class FilterForm(forms.Form):
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
     since = _TimeField(required=False, validators=[_check_time])
     until = _TimeField(required=False, validators=[_check_time])
+    # A BooleanField would read "0" and "no" as true.
+    all = forms.TypedChoiceField(required=False, choices=[("1", "1")], coerce=bool)
 
     def clean(self) -> None:
         """Reject a list of names, which would match nothing. A job's name may have a comma."""

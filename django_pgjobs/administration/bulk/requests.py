@@ -170,6 +170,8 @@ def from_json(stored: Mapping[str, Any]) -> JobFilter:
 
 def _values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
     given = {name: value for name, value in asdict(wanted).items() if value is not None}
+    # It is not a condition, and the maintenance process of an older release would reject it.
+    given.pop("all", None)
     return {
         name: value.isoformat(timespec=timespec) if isinstance(value, datetime) else value
         for name, value in given.items()

@@ -28,7 +28,7 @@ from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..access.tenants import tenants_of
 from ..all_shards import on_shards_of_jobs
-from ..filters import UnfinishedFilter
+from ..filters import UnfinishedFilter, require_selection
 from .reasons import as_reason, attribution
 from .results import IterableResult, Result
 from .selection import find_batches, retry_locked, wanted_ids, within_reach
@@ -155,6 +155,7 @@ def iter_cancellations(
         PermissionRequired: the actor may not cancel jobs.
     """
     require(actor, CANCEL_JOB)
+    require_selection(wanted)
     return (cancel(actor, part, reason=reason) for part in find_batches(actor, wanted))
 
 

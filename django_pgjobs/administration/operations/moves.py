@@ -27,7 +27,7 @@ from ...store.execute import JobId
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_shards_of_jobs
-from ..filters import UnfinishedFilter
+from ..filters import UnfinishedFilter, require_selection
 from ..job_names import JobOrName, load_job
 from ..privacy.reencryption import encrypt_steps
 from ..renaming import DUPLICATE, plan_renames
@@ -103,6 +103,7 @@ def iter_moves(
     require(actor, MOVE_JOB)
     check_reason(reason)
     check_destination(queue, job)
+    require_selection(wanted)
     batches = find_batches(actor, wanted)
     return (move(actor, ids, queue=queue, job=job, reason=reason) for ids in batches)
 

@@ -15,7 +15,7 @@ from ...store.execute import JobId
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
-from ..filters import JobFilter
+from ..filters import JobFilter, require_selection
 from ..privacy.purged_tasks import prepare_purge
 from .reasons import check_reason
 from .results import Result
@@ -66,6 +66,7 @@ def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterato
         PermissionRequired: the actor may not purge jobs.
     """
     require(actor, PURGE_JOB)
+    require_selection(wanted)
     return (purge(actor, part, reason=reason) for part in find_batches(actor, wanted))
 
 

@@ -31,7 +31,7 @@ from ...store.gates.dependencies import (
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
-from ..filters import UnsuccessfulFilter
+from ..filters import UnsuccessfulFilter, require_selection
 from .reasons import check_reason
 from .results import IterableResult, Result
 from .selection import BATCH, find_batches, throttled, wanted_ids, within_reach
@@ -261,6 +261,7 @@ def iter_redrives(
         PermissionRequired: the actor may not redrive jobs.
     """
     require(actor, REDRIVE_JOB)
+    require_selection(wanted)
     rate = plain(rate)
     size = batch_size or (BATCH if rate is None else max(1, round(rate)))
     parts = (
