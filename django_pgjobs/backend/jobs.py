@@ -17,6 +17,7 @@ from django.db import close_old_connections
 from .. import signals
 from ..compat import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
 from ..conf import get_settings
+from ..definitions.arguments.masking import positional_names, task_parameters
 from ..definitions.arguments.payloads import encode_result
 from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.errors import class_path, traceback_of
@@ -70,6 +71,7 @@ def define_job(
             priority=int(task.priority),
             **{**options, **{policy: value for policy, value in own.items() if value is not None}},
         )
+        task_parameters[name] = positional_names(task.func)[int(task.takes_context) :]
         registry.add(definition)
         # A failed import unregisters its tasks, and the next try declares them again.
         _disconnect(name)

@@ -7,7 +7,16 @@ from contextlib import suppress
 from typing import Any
 from uuid import UUID
 
+from ..administration.privacy.task_search import PARAMETERS
+from ..definitions.registry import registry
 from .messages import TaskCall
+from .secret_arguments import mask_call
+
+
+def without_secrets(call: TaskCall) -> TaskCall:
+    """Mask the values that look like secrets."""
+    definition = registry.load(call.name)
+    return mask_call(call, getattr(definition.function, PARAMETERS, list)() if definition else ())
 
 
 def summarize(call: TaskCall) -> str:

@@ -5,14 +5,15 @@ from __future__ import annotations
 import json
 import logging
 from functools import cache
-from typing import Final
+from typing import Any, Final
 
 from ..conf import get_settings
 from ..definitions.arguments.encryption import encrypt_arguments
+from ..definitions.arguments.masking import name_positions, task_parameters
 from ..definitions.arguments.old_workers import guard_payload
 from ..definitions.arguments.payloads import encode
 from ..definitions.arguments.protection import names_to_encrypt
-from ..definitions.arguments.secret_values import find_secret
+from ..definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidPayload
 
@@ -22,6 +23,7 @@ _ADVICE: Final = (
     "looks like a password or a key, which would be readable in the database, its replicas and "
     "its backups. Pass a reference to it and look it up when the job runs"
 )
+_ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
 
 
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
@@ -43,8 +45,13 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
             )
             payload = encode(encrypted)
     if conf.secrets != "allow" and (name := find_secret(payload)) is not None:
-        advice = f"{_ADVICE}, or encrypt the argument: @job(encrypt=…)."
-        _report_secret(f"The argument {name!r} of {definition.name} {advice}", name)
+        _report_secret(
+            f"The argument {name!r} of {definition.name} {_ADVICE}, or {_ENCRYPT}.", name
+        )
+    elif not definition.is_foreign and (
+        definition.name in task_parameters or has_secret_link(payload)
+    ):
+        warn_of_arguments(definition.name, json.loads(payload))
     return guard_payload(payload, plain)
 
 
@@ -54,19 +61,39 @@ def safeguard_meta(meta: str, job_name: str) -> None:
     Raises:
         InvalidPayload: as ``safeguard``.
     """
-    if get_settings().secrets == "allow" or find_secret(meta) is None:
+    if get_settings().secrets == "allow" or (
+        find_secret(meta) is None and not has_secret_link(meta)
+    ):
         return
-    name = find_secret(encode(json.loads(meta).get("data", {})))
-    if name is not None:
+    data = json.loads(meta).get("data", {})
+    if (name := find_secret(encode(data))) is not None:
         _report_secret(f"The meta {name!r} of {job_name} {_ADVICE}.", name)
+    elif (name := find_suspect(data)) is not None:
+        _warn_once(f"The meta {name!r} of {job_name} {_ADVICE}.", "allow")
+
+
+def warn_of_arguments(job_name: str, arguments: dict[str, Any]) -> None:
+    """Warn if an argument looks like a secret, in the cases that ``refuse`` doesn't cover."""
+    if get_settings().secrets == "allow":
+        return
+    if isinstance(args := arguments.get("args"), list):
+        arguments = name_positions(args, task_parameters.get(job_name, ())) | arguments
+    if (name := find_suspect(arguments)) is not None:
+        warn_of_secret(job_name, name)
+
+
+def warn_of_secret(job_name: str, name: str) -> None:
+    """Warn once of an argument, with the remedies that also work for tasks and events."""
+    remedies = "encrypt it with PGJOBS['ENCRYPT'], or expire it with PGJOBS['JOB_RETENTION']"
+    _warn_once(f"The argument {name!r} of {job_name} {_ADVICE}, {remedies}.", "allow")
 
 
 def _report_secret(problem: str, name: str) -> None:
     if get_settings().secrets == "refuse":
         raise InvalidPayload(problem, argument=name)
-    _warn_once(problem)
+    _warn_once(problem, "allow or reject")
 
 
 @cache
-def _warn_once(problem: str) -> None:
-    logger.warning("%s Set PGJOBS['SECRETS'] to allow or reject such values.", problem)
+def _warn_once(problem: str, choices: str) -> None:
+    logger.warning("%s Set PGJOBS['SECRETS'] to %s such values.", problem, choices)

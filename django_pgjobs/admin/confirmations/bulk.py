@@ -155,7 +155,7 @@ class BulkConfirmation(Confirmation[Selection]):
         visible = ungrouped(page.get_queryset(request))
         samples = list(visible.filter(pk__in=seen.samples).order_by("-pk"))
         for job in samples if may_see_payloads(request) else ():
-            job.arguments = preview(job.payload)
+            job.arguments = preview(job.payload, job.job_name)
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
         title = _("%(action)s?") % {"action": button} if seen.count else _("No matching jobs")

@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import files_of
+from ...definitions.arguments.masking import REDACTED, mask_arguments
 from ...definitions.arguments.typed_text import read_argument, text_of
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
@@ -40,10 +41,11 @@ class ArgumentsForm(forms.Form):
         super().__init__(data)
         self.definition = definition
         self.original = dict(original or {})
+        self._shown = mask_arguments(definition.name if definition else "", self.original)
         parameters = _parameters_of(definition) if definition else []
         for name in dict.fromkeys([*parameters, *self.original]):
             if name not in self.in_files:
-                self.fields[name] = _field_of(name, self.original, definition)
+                self.fields[name] = _field_of(name, self._shown, definition)
 
     def clean(self) -> dict[str, Any]:
         """Parse each value by its type, then validate all of them against the signature."""
@@ -58,6 +60,8 @@ class ArgumentsForm(forms.Form):
                     arguments |= self._read(self.definition, name)
                 except ParseError as error:
                     self.add_error(name, error.translated)
+                except forms.ValidationError as error:
+                    self.add_error(name, error)
         if not self.errors:
             try:
                 self.definition.bind((), arguments)
@@ -79,6 +83,11 @@ class ArgumentsForm(forms.Form):
                 return {name: current}
             # A string that was enqueued for an int is corrected.
             text = current
+        elif REDACTED in text and self._shown.get(name) != current:
+            raise forms.ValidationError(
+                _("To change this argument, replace %(mask)s with the real value.")
+                % {"mask": REDACTED}
+            )
         if not text:
             return {name: ""} if isinstance(current, str) else {}
         function = definition.schema or definition.function

@@ -15,10 +15,11 @@ from django.utils.safestring import SafeString
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...celery.display import summarize
+from ...celery.display import summarize, without_secrets
 from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
 from ...definitions.arguments.files import files_of
+from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.old_workers import unguard_payload
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import progress_of
@@ -63,17 +64,17 @@ def preview_of(job: Any) -> str:
     if job.job_name in EVENT_JOBS and isinstance(payload, dict):
         event = unguard_payload(payload)
         payload = {name: event[name] for name in _OF_EVENTS if event.get(name)} or payload
-    return preview(payload)
+    return preview(payload, job.job_name)
 
 
-def preview(payload: Any) -> str:
+def preview(payload: Any, job_name: str = "") -> str:
     """Format a payload on one line, such as ``order_id=88412 size='large' card=…``.
 
     Encrypted arguments are shown only on the job's own page, so that nobody sees them by accident.
     ``payload`` is None if it was too large to load.
     """
     if not isinstance(payload, dict):
-        return "…" if payload is None else str(payload)[:_PREVIEW]
+        return "…" if payload is None else str(mask(payload))[:_PREVIEW]
     payload = unguard_payload(payload)
     hidden = encrypted_names(payload) | files_of(payload).keys()
     try:
@@ -81,13 +82,13 @@ def preview(payload: Any) -> str:
             {name: None if name in hidden else value for name, value in payload.items()}
         )
     except UndecodablePayload:
-        return str(payload)[:_PREVIEW]
+        return str(mask(payload))[:_PREVIEW]
     if shown.keys() == {"envelope", "body"} and (call := read_call(shown)):
-        text = summarize(call)
+        text = summarize(without_secrets(call))
     else:
         text = " ".join(
             f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
-            for name, value in shown.items()
+            for name, value in mask_arguments(job_name, shown).items()
         )
     return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
 

@@ -15,12 +15,13 @@ from django.utils.translation import gettext as _
 from ...administration.access.actors import may
 from ...administration.access.tenants import tenants_of
 from ...administration.operations.cloning import options_of_copy
-from ...celery.display import as_text, readable_arguments
+from ...celery.display import as_text, readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_connection
 from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
+from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
 from ...definitions.registry import registry
@@ -346,7 +347,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     meta = job.meta or {}
     context: dict[str, Any] = {
         "tags": meta.get("tags", ()),
-        "meta": meta.get("data") or {},
+        "meta": mask(meta.get("data") or {}),
         "task_id": task_id_of(meta),
     }
     if isinstance(job, CompletedJob):
@@ -358,16 +359,16 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return context | {"undecodable": str(error), "arguments": []}
     definition = registry.load(job.job_name)
-    files = files_of(job.payload)
+    files, masked = files_of(job.payload), mask_arguments(job.job_name, arguments)
     if context["task_id"]:
         call = read_call(arguments)
-        shown = (readable_arguments(call) if call else arguments).items()
+        shown = (readable_arguments(without_secrets(call)) if call else masked).items()
         return context | {
             "arguments": [(as_text(name), as_text(value)) for name, value in shown],
             "files": list(files.items()),
         }
     return context | {
-        "arguments": [(name, display(value)) for name, value in arguments.items()],
+        "arguments": [(name, display(value)) for name, value in masked.items()],
         "files": list(files.items()),
         "code": None if files else _code_of(job, arguments),
         "clone_form": CloneForm(job) if definition else None,
@@ -378,6 +379,8 @@ def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | 
     try:
         options = options_of_copy(job)
     except UndecodablePayload:
+        return None
+    if mask_arguments(job.job_name, arguments) != arguments or mask(options) != options:
         return None
     return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
 

@@ -38,6 +38,7 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 from ...parsing import ParseError, parse_time_zone
+from ...producer.safeguards import warn_of_arguments
 from ..common.fields import ShortDurationField
 
 #: Maps form fields to the arguments of ScheduleOptions.
@@ -189,6 +190,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             if names := self._encrypted - encrypted_names(payload):
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
                 payload = encrypt_arguments(payload, names, **owner)
+            warn_of_arguments(values["job_name"], payload)
             self._keep(payload, values)
             return
         try:

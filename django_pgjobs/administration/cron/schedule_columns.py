@@ -22,7 +22,7 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
-from ...producer.safeguards import safeguard
+from ...producer.safeguards import safeguard, warn_of_arguments
 from ...shards import ask_each, shard_for
 
 
@@ -34,6 +34,7 @@ def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, A
     """
     definition = registry.find(columns["job_name"])
     if definition is None:
+        warn_of_arguments(columns["job_name"], columns["payload"])
         return dict(columns)
     try:
         payload = safeguard(encode(columns["payload"]), definition, tenant_id=tenant_id)

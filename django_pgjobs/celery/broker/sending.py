@@ -19,6 +19,7 @@ from kombu.utils import json
 from psycopg.pq import TransactionStatus
 
 from ...conf import get_settings, get_shards
+from ...definitions.arguments.masking import positional_names
 from ...definitions.attempts.context import running_job
 from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
@@ -26,6 +27,7 @@ from ...exceptions import EnqueueError
 from ...producer.enqueueing import insert_one, new_job
 from ...producer.options import EnqueueOptions
 from ...producer.quotas import check_quotas
+from ...producer.safeguards import warn_of_secret
 from ...producer.tenants import default_tenant
 from ...producer.transactions import check_transactions
 from ...shards import on_shard, shard_for
@@ -36,7 +38,8 @@ from ...store.roles import read_tenant_setting, set_tenant_setting
 from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
 from ..endings import TaskLifecycle
-from ..messages import STAMPS, TASK_ID, stamps_of
+from ..messages import STAMPS, TASK_ID, read_call, stamps_of
+from ..secret_arguments import find_in_call
 from . import waiting
 from .options import TransportOptions
 
@@ -106,7 +109,9 @@ class Outgoing:
         meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
         if stamps := stamps_of(headers):
             meta[STAMPS] = stamps
-        return new_job(_definition_for(headers["task"]), options, self._pack(claims), meta)
+        arguments = self._pack(claims)
+        _warn_of_secrets(arguments)
+        return new_job(_definition_for(headers["task"]), options, arguments, meta)
 
     def _pack(self, claims: int) -> dict[str, Any]:
         envelope = {**self.message, "queue": self.queue, "claims": claims}
@@ -180,6 +185,21 @@ def time_in(headers: dict[str, Any], name: str) -> datetime | None:
         return None
     time = datetime.fromisoformat(text)
     return time if time.tzinfo else time.replace(tzinfo=UTC)
+
+
+def _warn_of_secrets(arguments: dict[str, Any]) -> None:
+    conf = get_settings()
+    if conf.secrets == "allow" or conf.encrypt or (call := read_call(arguments)) is None:
+        return
+    # Reading the tasks would finalize the app, and our registry would import every task module.
+    task = current_app.tasks.get(call.name) if current_app.finalized else None
+    if (name := find_in_call(call, _parameters_of(task))) is not None:
+        warn_of_secret(call.name, name)
+
+
+@lru_cache(maxsize=4096)
+def _parameters_of(task: Any) -> list[str]:
+    return [] if task is None else positional_names(task.run)
 
 
 def _check_connected(connection: BaseDatabaseWrapper) -> None:

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import json
 import re
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from .payloads import encode
 
@@ -45,6 +46,12 @@ _MAYBE: Final = (
     re.compile(_URL),
 )
 
+#: A link that grants access: by a query parameter, or by Django's password reset token.
+_LINK: Final = re.compile(
+    rf'[?&;#](?:[\w-]{{0,40}}[_-])?(?i:token|signature|{_NAMES})=[^\s&"\\]'
+    r"|/[0-9a-z]{6}-[0-9a-f]{32}\b"
+)
+
 
 def find_secret(payload: str) -> str | None:
     """Return the name of the first argument in a JSON payload that seems to contain a secret."""
@@ -55,3 +62,22 @@ def find_secret(payload: str) -> str | None:
         return None
     arguments = json.loads(payload).items()
     return next((name for name, value in arguments if _SECRET.search(encode({name: value}))), None)
+
+
+def has_secret_link(text: str) -> bool:
+    """Return whether text contains a link that grants access, such as a password reset link."""
+    return "/" in text and _LINK.search(text) is not None
+
+
+def is_suspect_text(text: str) -> bool:
+    """Return whether compact JSON, which may be incomplete, has a secret or a secret link."""
+    may_match = any(pattern.search(text) for pattern in _MAYBE)
+    return (may_match and _SECRET.search(text) is not None) or has_secret_link(text)
+
+
+def find_suspect(arguments: Mapping[str, Any]) -> str | None:
+    """Like ``find_secret``, for parsed JSON. It also finds links, which are never refused."""
+    for name, value in arguments.items():
+        if value and is_suspect_text(json.dumps({name: value}, separators=(",", ":"))):
+            return name
+    return None

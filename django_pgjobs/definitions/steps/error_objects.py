@@ -22,7 +22,8 @@ from django.db.models.fields.related_descriptors import (
     ReverseOneToOneDescriptor,
 )
 
-from .unrecorded import REDACTED, Unrecorded, numbers_of, redact
+from ..arguments.masking import REDACTED
+from .unrecorded import Unrecorded, numbers_of, redact
 
 PYDANTIC_ERROR: Final = "pydantic_core._pydantic_core.ValidationError"
 

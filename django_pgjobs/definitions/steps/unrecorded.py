@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, NoReturn
+from typing import Any, NoReturn
 
 from ...exceptions import StepError
+from ..arguments.masking import REDACTED
 from ..arguments.payloads import encode
 from ..arguments.secret_values import find_secret
-
-REDACTED: Final = "[redacted]"
 
 
 class Unrecorded:

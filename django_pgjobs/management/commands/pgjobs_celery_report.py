@@ -24,6 +24,13 @@ _SECTIONS: Final = {
     "Only if pgjobs_worker runs tasks, as it does unless --queues leaves theirs out:": True,
 }
 
+_HISTORY: Final = (
+    "Unlike a broker, the job history keeps a task's arguments after it has run, including any "
+    "passwords and reset links, whatever the serializer. They stay for "
+    "PGJOBS['HISTORY_RETENTION'] (90 days by default). Encrypt them with PGJOBS['ENCRYPT'], or "
+    "expire them sooner with PGJOBS['JOB_RETENTION'], which takes task names."
+)
+
 
 class Command(PrintingCommand):
     help = "Report, task by task, what behaves differently when Celery tasks run as jobs."
@@ -58,10 +65,11 @@ class Command(PrintingCommand):
         explained = {kind: text for kind, text in EXPLANATIONS.items() if kind in kinds}
         if options["json"]:
             found = {"tasks": [*map(asdict, tasks)], "all_tasks": [*map(asdict, general)]}
-            self.stdout.write(as_json(found | {"explanations": explained}))
+            self.stdout.write(as_json(found | {"explanations": explained, "history": _HISTORY}))
             return
         rows = [(task.name, task.queue, _describe(task.differences)) for task in tasks]
         write_table(self.stdout, ("TASK", "QUEUE", "DIFFERENCES"), rows)
+        self.stdout.write(f"\n{fill(_HISTORY, width=100)}")
         for heading, is_ours in _SECTIONS.items():
             section = [kind for kind in explained if (kind in OF_PGJOBS_WORKER) == is_ours]
             self.stdout.write(f"\n{heading}\n\n")

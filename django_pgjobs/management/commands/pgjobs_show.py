@@ -8,8 +8,9 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...administration.operations.inspections import inspect_job
-from ...celery.display import readable_arguments
+from ...celery.display import readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
+from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.old_workers import unguard_result, unguard_value
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
@@ -54,7 +55,7 @@ class Command(ShardCommand):
         if not options["json"]:
             for index, facts in enumerate(jobs):
                 self.stdout.write("\n" * bool(index), ending="")
-                self._print(facts)
+                self._print(_masked(facts))
         elif options["is_list"] or jobs:
             self.stdout.write(as_json(jobs if options["is_list"] else jobs[0]))
         refuse_unknown_ids([job_id for job_id in histories if job_id not in found])
@@ -89,6 +90,18 @@ class Command(ShardCommand):
             self.stdout.write(f"\n{printable(tracebacks[-1])}")
         if stack:
             self.stdout.write(f"\nstack:\n{printable(stack)}")
+
+
+def _masked(facts: dict[str, Any]) -> dict[str, Any]:
+    """Mask secrets for a reader. JSON output keeps them, because scripts may need the values."""
+    if "payload" not in facts:
+        return facts
+    masked = {"meta": mask(facts["meta"])}
+    if "arguments" in facts and (call := read_call(facts["payload"])):
+        masked["arguments"] = readable_arguments(without_secrets(call))
+    else:
+        masked["payload"] = mask_arguments(facts["job"], facts["payload"])
+    return facts | masked
 
 
 def _facts_of_history(history: JobHistory) -> dict[str, Any]:

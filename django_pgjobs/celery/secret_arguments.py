@@ -1,0 +1,53 @@
+"""Find and mask secrets in a task's arguments. A body that isn't JSON is judged by its summary."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+
+from ..definitions.arguments.masking import REDACTED, mask, mask_positional, name_positions
+from ..definitions.arguments.secret_values import find_suspect, is_suspect_text
+from .messages import TaskCall
+
+
+def find_in_call(call: TaskCall, parameters: Sequence[str]) -> str | None:
+    """Name an argument that looks like a secret, including those of the tasks that follow."""
+    if call.args is not None and call.kwargs is not None:
+        return find_suspect(call.embed | name_positions(call.args, parameters) | call.kwargs)
+    if _reveals(call.args_repr, parameters):
+        return "args"
+    return "kwargs" if _reveals(call.kwargs_repr) else None
+
+
+def mask_call(call: TaskCall, parameters: Sequence[str]) -> TaskCall:
+    """Mask the secrets in a call's arguments and in their summaries."""
+    if call.args is None or call.kwargs is None:
+        return replace(
+            call,
+            args_repr=REDACTED if _reveals(call.args_repr, parameters) else call.args_repr,
+            kwargs_repr=REDACTED if _reveals(call.kwargs_repr) else call.kwargs_repr,
+        )
+    args, kwargs = mask_positional(call.args, parameters), mask(call.kwargs)
+    kind = list if call.args_repr.startswith("[") else tuple
+    return replace(
+        call,
+        args=args,
+        kwargs=kwargs,
+        args_repr=_mask_summary(call.args_repr, kind(call.args), kind(args)),
+        kwargs_repr=_mask_summary(call.kwargs_repr, call.kwargs, kwargs),
+    )
+
+
+def _mask_summary(summary: str, values: object, masked: object) -> str:
+    if not summary or values == masked:
+        return summary
+    # Any other summary may be the sender's own, which hides more than the mask does.
+    return repr(masked) if summary == repr(values) else REDACTED
+
+
+def _reveals(summary: str, parameters: Sequence[str] = ()) -> bool:
+    # A summary can't be parsed, but its commas limit the number of arguments.
+    passed = parameters[: summary.count(", ") + 1] if "'" in summary else ()
+    like_json = re.sub(r" ?'", '"', summary).replace("(", "[")
+    return is_suspect_text(like_json) or find_suspect(dict.fromkeys(passed, "…")) is not None

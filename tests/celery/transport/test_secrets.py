@@ -1,0 +1,62 @@
+"""A secret in a task's arguments causes a warning, and is masked in summaries."""
+
+from __future__ import annotations
+
+import pytest
+from celery import Celery
+
+from django_pgjobs.celery.running.definitions import register
+from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.registry import registry
+from tests.management.calls import run
+from tests.security.test_secret_paths import LINK, first_warning, summaries  # noqa: F401
+
+
+@pytest.fixture
+def mail(monkeypatch):
+    app = Celery("mail", set_as_current=False, fixups=[])
+    app.conf.broker_transport = "django_pgjobs.celery:Transport"
+    monkeypatch.setattr("celery._state._tls.current_app", app)
+
+    @app.task(name="mail.send", bind=True, shared=False, lazy=False)
+    def send(self, to, password=None):
+        pass
+
+    register(app, registry, [send.name])
+    return send
+
+
+@pytest.mark.parametrize("serializer", ["json", "pickle"])
+@pytest.mark.parametrize(
+    "call",
+    [
+        (("jane", "canary"), {}),
+        (("jane",), {"password": "canary"}),
+        (({"smtp": {"password": "canary"}},), {}),
+        ((LINK,), {}),
+    ],
+)
+def test_a_secret_is_reported_and_masked(
+    mail, call, serializer, *, settings, caplog, admin_client
+):
+    settings.PGJOBS |= {"SECRETS": "refuse"}
+
+    mail.apply_async(*call, serializer=serializer)
+
+    assert caplog.text.count("JOB_RETENTION") == 1
+    assert (caplog.text + summaries(admin_client)).count("canary") == 0
+
+
+def test_harmless_allowed_and_encrypted_arguments_cause_no_warning(mail, settings, caplog):
+    mail.delay("https://shop.example/?page=2", None)
+    mail.apply_async(("jane",), serializer="pickle")
+    for values in ({"SECRETS": "allow"}, {"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}):
+        settings.PGJOBS = values
+        mail.delay("jane", "canary")
+
+    assert not caplog.messages
+
+
+def test_the_report_says_how_to_encrypt_or_expire_arguments():
+    for text in (run("pgjobs_celery_report"), run("pgjobs_celery_report", json=True)):
+        assert all(word in text for word in ("ENCRYPT", "JOB_RETENTION"))
