@@ -9,6 +9,9 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+#: In JSON or a repr(), a key that looks like the name of a field, and so is nobody's data.
+FIELD_NAME: Final = r"[{,] ?\\*[\u0022\u0027]\$?[a-z_][A-Za-z_]*\\*[\u0022\u0027]:"
+
 
 class Kind(Enum):
     """How a table's rows relate to jobs, which decides what removes their data."""

@@ -9,19 +9,25 @@ from typing import Any, Final
 from ..conf import PgJobsSettings, find_function
 from ..definitions.arguments.dict_order import with_order
 from ..definitions.arguments.payloads import encode, encode_payload
+from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
 from ..sentry import find_reporter
 from ..sentry.marks import TRACE_KEY
-from .options import EnqueueOptions
+from .options import MAX_TAGS, EnqueueOptions
 
 #: How many nested workflows a job is a child of. Each may enqueue its own successor forever.
 _ANCESTORS_AT_MOST: Final = 20
 
 
 def encode_meta(
-    options: EnqueueOptions, own: Mapping[str, Any], conf: PgJobsSettings, *, is_foreign: bool
+    options: EnqueueOptions,
+    own: Mapping[str, Any],
+    conf: PgJobsSettings,
+    *,
+    is_foreign: bool,
+    is_unique: bool = False,
 ) -> str | None:
     """Return a new job's meta, or None if it is empty. ``own`` holds the package's own entries.
 
@@ -31,14 +37,18 @@ def encode_meta(
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         own = {**own, TRACE_KEY: headers}
     if (parent := running_job()) is not None:
-        own = {**own, **_lineage(parent)}
+        # Other people's jobs may share a unique child, so an erasure only reports it.
+        is_shared = is_unique or (options.idempotency_key and not is_foreign)
+        tags = _inherited_tags(parent, options.tags) if conf.inherit_tags else []
+        inherited = {"parent_tags" if is_shared else "tags": tags} if tags else {}
+        own = {**own, **_lineage(parent), **inherited}
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (own or options.tags or options.meta or conf.meta_processors or keeps_language):
         # The common case.
         return None
     meta = dict(own)
     if options.tags:
-        meta["tags"] = options.tags
+        meta["tags"] = [*options.tags, *own.get("tags", ())][:MAX_TAGS]
     if options.meta or conf.meta_processors:
         data = _collect(options, conf)
         if data:
@@ -52,6 +62,16 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
     changed = with_order(None if meta is None else json.loads(meta), order)
     return None if changed is None else encode(changed)
+
+
+def _inherited_tags(parent: JobContext, given: tuple[str, ...]) -> list[str]:
+    """Return the parent's tags for a child. A given "customer:2" overrides "customer:1"."""
+    kinds = {tag.partition(":")[:2] for tag in given}
+    # There is no telling which job of a chunk the child is for.
+    chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
+    tags, *others = (claimed_meta(one).get("tags", []) for one in (parent, *chunk))
+    common = set(tags).intersection(*others)
+    return [tag for tag in tags if tag in common and tag.partition(":")[:2] not in kinds]
 
 
 def _lineage(parent: JobContext) -> dict[str, list[str]]:

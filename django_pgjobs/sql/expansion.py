@@ -30,7 +30,7 @@ from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
 from ..job_columns import ENQUEUED, FIRED, Path, columns_of
-from ..job_data import PART, places_of
+from ..job_data import FIELD_NAME, PART, places_of
 from ..states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
@@ -57,6 +57,7 @@ _CONSTANTS: Final = {
     "ENQUEUED_PARAMETERS": _parameters(ENQUEUED),
     "ENQUEUED_ARRAYS": _arrays(ENQUEUED),
     "FIRED_ARRAYS": _arrays(FIRED),
+    "FIELD_NAME": f"'{FIELD_NAME}'",
     "SETTLE": f"'{SETTLE}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},

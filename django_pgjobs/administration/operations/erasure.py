@@ -15,7 +15,7 @@ from typing import Any, Final
 from django.db import transaction
 
 from ...conf import get_connection
-from ...definitions.arguments.files import delete_files, files_of
+from ...definitions.arguments.files import delete_files, files_of, select_own
 from ...definitions.arguments.payloads import encode_value
 from ...exceptions import (
     InvalidPayload,
@@ -34,6 +34,7 @@ from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import Search
+from ..privacy.unreached import find_unreached
 from .cancellations import cancel_because
 from .reasons import check_reason
 from .selection import BATCH, batched
@@ -50,7 +51,8 @@ class Person:
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
             date, time or email address matches in any ordinary spelling. The top level of an
             outbox event's data counts as arguments too, and so do those of a Celery task.
-        text: case-insensitive text anywhere in a job, such as an email address.
+        text: case-insensitive text anywhere in a job's data. A whole email address doesn't match
+            inside a longer one, and the names of arguments don't match.
 
     Raises:
         OperationError: no attribute is given, a value can't occur in a job, or the text is too
@@ -99,6 +101,11 @@ class Erasure:
             that names the job and the file. Restore the file or purge the job.
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
+        uncertain: jobs that were left alone because they may be someone else's, as in "job 7".
+            They have the address inside a longer one, or are unique children of a tagged job.
+        kept_files: argument files of erased jobs that another installation may have written, as
+            in a copy of the database. Delete them if they are this one's.
+        unreached: the archived partitions and the Celery result backend that weren't searched.
     """
 
     jobs: int = 0
@@ -110,15 +117,20 @@ class Erasure:
     unreadable: list[str] = field(default_factory=list)
     lost_files: list[str] = field(default_factory=list)
     undecoded: list[str] = field(default_factory=list)
+    uncertain: list[str] = field(default_factory=list)
+    kept_files: list[str] = field(default_factory=list)
+    unreached: list[str] = field(default_factory=list)
 
 
 @on_all_shards
-def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Erasure:
+def erase(
+    actor: Actor, person: Person, *others: Person, reason: str = "", all_files: bool = False
+) -> Erasure:
     """Remove a person's data from the job tables, and cancel their unfinished jobs.
 
     Each batch is committed separately, unless the caller has opened a transaction. It is safe to
     run this again. The reason is stored in the audit log, so don't name the person in it.
-    ``others`` are erased in the same search.
+    ``others`` are erased in the same search. With ``all_files``, every file counts as ours.
 
     Raises:
         PermissionRequired: the actor may not erase data or cancel jobs.
@@ -141,12 +153,13 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
         done.running += _unfinished(part)
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
             search.tasks.erase_results(find_task_ids(part))
+            _delete_files(part, done, all_files=all_files)
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
         _delete_schedules(search.find(CronSchedule), done)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
-        texts = search.texts if tenants is None else set()
+        texts = [*search.texts.patterns.values()] if tenants is None else []
         done.entries = sum(erase_text(connection, text) for text in texts)
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):
@@ -158,6 +171,8 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
     done.unreadable = sorted(search.unreadable)
     done.lost_files = sorted(search.lost_files)
     done.undecoded = sorted(search.undecoded)
+    done.uncertain = [f"job {one}" for one in sorted(search.uncertain - {*ids, *done.running})]
+    done.unreached = find_unreached()
     return done
 
 
@@ -175,16 +190,22 @@ def count(*persons: Person) -> int:
     return len({*jobs, *find_erasable_hooks(jobs)}) + others
 
 
-def find_unmatched(persons: list[Person]) -> list[Person]:
-    """Return the persons who have no job or schedule on this shard. Raises like ``count``."""
+def find_matches(persons: list[Person]) -> list[set[str]]:
+    """Return what each person matches on this shard, as in "job 7". Raises like ``count``."""
     require_all_rows()
     everyone = Search(tuple(persons), None)
-    left = [Search((one,), None, everyone) for one in persons]
-    for model in (ActiveJob, CronSchedule, CompletedJob):
+    searches = [(Search((one,), None, everyone), set[str]()) for one in persons]
+    for model, kind in ((ActiveJob, "job"), (CronSchedule, "schedule"), (CompletedJob, "job")):
         # Scan the table once, and only its matches for each person.
-        for part in batched(everyone.find(model) if left else [], BATCH):
-            left = [one for one in left if not one.find(model, part)]
-    return [one.persons[0] for one in left if not one.find_other_results()]
+        for part in batched(everyone.find(model), BATCH):
+            for search, found in searches:
+                found.update(f"{kind} {pk}" for pk in search.find(model, part))
+    return [found.union(search.find_other_results()) for search, found in searches]
+
+
+def find_unmatched(persons: list[Person]) -> list[Person]:
+    """Return the persons who have no job or schedule on this shard. Raises like ``count``."""
+    return [one for one, found in zip(persons, find_matches(persons), strict=True) if not found]
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
@@ -219,17 +240,18 @@ def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) 
         tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
         finished = [job_id for job_id in ids if job_id in tenants]
         if finished:
-            transaction.on_commit(
-                partial(_delete, _files_of_jobs(finished)), using=connection.alias
-            )
             done.jobs += erase_jobs(connection, finished)
             done.attempts += erase_attempts(connection, finished)
             record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
 
 
-def _files_of_jobs(ids: list[JobId]) -> list[str]:
+def _delete_files(ids: list[JobId], done: Erasure, *, all_files: bool) -> None:
+    """Delete the jobs' files at the commit. A copy of a database shares the original's."""
     payloads = CompletedJob.objects.filter(pk__in=ids).values_list("payload", flat=True)
-    return [file.name for payload in payloads for file in files_of(payload).values()]
+    if files := {file.name for payload in payloads for file in files_of(payload).values()}:
+        own = files if all_files else select_own(files)
+        done.kept_files += sorted(files - own)
+        transaction.on_commit(partial(_delete, sorted(own)), using=get_connection().alias)
 
 
 def _delete(files: list[str]) -> None:

@@ -8,7 +8,7 @@ of the tasks that wait, without any arguments.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, Final
@@ -23,6 +23,7 @@ from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
 from .task_formats import read_message, walk
+from .texts import Texts
 
 #: The hook's queue, which every worker serves.
 SETTLE_QUEUE: Final = "pgjobs.celery"
@@ -68,7 +69,7 @@ def find_task_ids(ids: list[JobId]) -> list[str]:
 
 
 @contextmanager
-def keeping_outlines(ids: list[JobId], texts: Collection[str]) -> Iterator[None]:
+def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
     """Leave an outline on those jobs that the block erases before their hook has finished.
 
     An outline that contains one of the erased ``texts``, as in a task's id, is not kept.
@@ -81,7 +82,7 @@ def keeping_outlines(ids: list[JobId], texts: Collection[str]) -> Iterator[None]
     yield
     for job_id, outline in outlines.items():
         stored = json.dumps(outline, ensure_ascii=False, default=str)
-        if outline and not any(text.lower() in stored.lower() for text in texts):
+        if outline and not texts.find_parts(stored):
             CompletedJob.objects.filter(pk=job_id).update(meta={OUTLINE: json.loads(stored)})
 
 

@@ -5,14 +5,15 @@ It decrypts encrypted arguments and reads argument files.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from django.db import models
-from django.db.models import Exists, F, Func, OuterRef, Q, Value
+from django.db.models import F, Func, Q, Value
 from django.db.models.fields.json import KeyTransform
 from django.db.models.functions import Cast
 
@@ -27,16 +28,20 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ...models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
-from ...models.steps import VALUE_COLUMNS, JobCursor, JobMessage, JobStep
+from ...job_data import ATTEMPT, PART, place_of, places_of
+from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models.internal import OutputPiece
+from ...models.steps import VALUE_COLUMNS
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within
+from .places import model_of
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message
-from .task_search import PAGE, TaskSearch
+from .task_search import PAGE, TaskSearch, names_in_message
+from .texts import ADDRESS, Texts
 
 if TYPE_CHECKING:
     from ..operations.erasure import Person
@@ -53,40 +58,19 @@ _TASK_KWARGS: Final = "kwargs"
 #: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
 
-#: The columns that may contain personal data.
-_PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
-    ActiveJob: (
-        "payload",
-        "meta",
-        "progress",
-        "idempotency_key",
-        "group_key",
-        "cancel_reason",
-        "inspection",
-    ),
-    CompletedJob: (
-        "payload",
-        "meta",
-        "result",
-        "idempotency_key",
-        "group_key",
-        "error_message",
-        "cause_gate",
-        "log",
-    ),
-    CronSchedule: ("payload", "name"),
-    JobAttempt: ("error_message", "traceback", "log"),
-    JobCursor: ("cursor",),
-    JobStep: ("name", "result", "error", "topics"),
-    JobMessage: ("name", "payload"),
-}
+#: The name of a task in a Celery message, which is JSON in a string.
+_TASK_NAME: Final = r'\\"task\\": ?\\"[\w.]+\\", ?(?=\\"(?:id|args)\\")'
+
+#: It repeats arguments and keys, among the names of limits and jobs.
+_NOT_SEARCHED: Final = "held_by"
 
 
 @dataclass
 class Search:
     """A full scan for a person's data, which remembers the rows that it couldn't read.
 
-    ``wider`` is an earlier search for these persons and others.
+    ``wider`` is an earlier search for these persons and others. ``uncertain`` collects the jobs
+    that may be theirs or someone else's.
     """
 
     persons: tuple[Person, ...]
@@ -95,6 +79,7 @@ class Search:
     unreadable: set[str] = field(default_factory=set)
     lost_files: set[str] = field(default_factory=set)
     undecoded: set[str] = field(default_factory=set)
+    uncertain: set[int] = field(default_factory=set)
     _results_with_job: set[str] = field(default_factory=set)
 
     @cached_property
@@ -104,14 +89,9 @@ class Search:
         return [(name, Spellings(value)) for name, value in pairs]
 
     @cached_property
-    def texts(self) -> set[str]:
-        """The texts to find, as they appear in a text column and in a JSON column."""
-        texts = {text for one in self.persons if one.text for text in spell_uuids(one.text)}
-        # A Celery message is JSON in a string, and escapes letters such as "ë" in either case.
-        cases = {case for text in texts for case in (text, text.lower(), text.upper())}
-        texts |= {json.dumps(case)[1:-1] for case in cases if not case.isascii()}
-        texts |= {json.dumps(text)[1:-1] for text in texts if '"' in text}
-        return texts | {encode(text)[1:-1] for text in texts}
+    def texts(self) -> Texts:
+        """The texts to find."""
+        return Texts(person.text for person in self.persons if person.text)
 
     @cached_property
     def tasks(self) -> TaskSearch:
@@ -138,35 +118,84 @@ class Search:
                 found.update(rows.filter(self._conditions(model)).values_list("pk", flat=True))
                 found.update(self._find_arguments(rows))
                 if self.arguments or self.texts:
-                    opaque = rows.filter(Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK))
-                    if model is not CronSchedule:
-                        found.update(self._find_tasks(rows, found))
-                        opaque = opaque.filter(Q(meta__isnull=True) | ~Q(meta__has_key="celery"))
-                    for row in opaque.only("payload", "job_name", "tenant_id"):
-                        if row.pk not in found and self._is_about(row):
-                            found.add(row.pk)
-                if self.texts and model is not CronSchedule:
-                    found.update(self._find_encrypted_steps(rows))
-                    ids = rows.values_list("pk", flat=True)
-                    found.update(search_output(get_connection(), ids, self.texts))
+                    found.update(self._find_in_payloads(rows, found))
+                if self.texts:
+                    found.update(self._find_texts(rows))
+                if model is not CronSchedule:
+                    shared = rows.filter(self._has_tag("parent_tags"))
+                    self.uncertain.update(shared.values_list("pk", flat=True))
         return sorted(found)
 
-    def _conditions(self, model: type[Any]) -> Q:
+    def _has_tag(self, key: str) -> Q:
         conditions = Q(pk__in=[])
-        is_job = model is not CronSchedule
         for person in self.persons:
-            for tag in spell_uuids(person.tag) if person.tag and is_job else ():
-                conditions |= Q(meta__tags__contains=[tag])
+            for tag in spell_uuids(person.tag) if person.tag else ():
+                conditions |= Q(meta__contains={key: [tag]})
+        return conditions
+
+    def _conditions(self, model: type[Any]) -> Q:
+        conditions = Q(pk__in=[]) if model is CronSchedule else self._has_tag("tags")
         for name, value in self.arguments:
             for stored in value.stored:
                 conditions |= Q(payload__contains={name: stored})
                 conditions |= Q(payload__contains={_TASK_KWARGS: {name: stored}})
-        for text in self.texts:
-            conditions |= Q(_text__icontains=text)
-            for part in (JobAttempt, JobCursor, JobStep, JobMessage) if is_job else ():
-                parts = _with_text(part.objects.filter(job_id=OuterRef("pk")))
-                conditions |= Q(Exists(parts.filter(_text__icontains=text)))
         return conditions
+
+    def _find_in_payloads(self, rows: models.QuerySet[Any], found: set[Any]) -> Iterator[Any]:
+        """Yield the ids of the rows that match only when their payload is decoded."""
+        opaque = rows.filter(Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK))
+        if rows.model is not CronSchedule:
+            yield from self._find_tasks(rows, found)
+            opaque = opaque.filter(Q(meta__isnull=True) | ~Q(meta__has_key="celery"))
+        for row in opaque.only("payload", "job_name", "tenant_id"):
+            if row.pk not in found and self._is_about(row):
+                yield row.pk
+
+    def _find_texts(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
+        """Yield the ids of the rows with one of the texts. The database only finds candidates."""
+        spellings = (Q(_text__icontains=one) for one in self.texts.patterns)
+        has_spelling = Q(*spellings, _connector=Q.OR)
+        for row in _in_pages(rows.filter(has_spelling).annotate(stored=F("_text"))):
+            if self._is_in_row(row, row.stored, row.payload):
+                yield row.pk
+        if rows.model is CronSchedule:
+            return
+        for job_id, text in chain(self._read_parts(rows, has_spelling), _read_encrypted(rows)):
+            if text is None:
+                self.unreadable.add(f"job {job_id}")
+            elif self._is_in_job(job_id, text):
+                yield job_id
+
+    def _read_parts(self, jobs: models.QuerySet[Any], wanted: Q) -> Iterator[tuple[int, str]]:
+        """Yield a job's id and a text, for the candidates among its attempts, steps and so on."""
+        ids = jobs.values_list("pk", flat=True)
+        for model in {*map(model_of, places_of(ATTEMPT, PART))} - {OutputPiece}:
+            parts = _with_text(model.objects.filter(job_id__in=ids)).filter(wanted)
+            yield from parts.annotate(stored=F("_text")).values_list("job_id", "stored")
+        pieces = _with_text(OutputPiece.objects.order_by("claim", "step", "-in_step", "number"))
+        for job_id in search_output(get_connection(), ids, self.texts.patterns):
+            own = pieces.filter(job_id=job_id).annotate(stored=F("_text"))
+            yield job_id, "".join(own.values_list("stored", flat=True))
+
+    def _is_in_row(self, row: Any, stored: str, payload: Any) -> bool:
+        """Return whether a text is in what a job or a schedule stores, apart from its names."""
+        if not self.texts.find_parts(stored):
+            return False
+        names = {name for one in _arguments_in(payload, row.job_name) for name in one}
+        if isinstance(row, CronSchedule):
+            return self.texts.is_in(stored, names)
+        if "celery" in (meta := row.meta or {}):
+            names |= names_in_message(read_message(payload, with_custom=True))
+            stored = re.sub(_TASK_NAME, "", stored)
+        return self._is_in_job(row.pk, stored, {*names, *meta})
+
+    def _is_in_job(self, job_id: int, stored: str, names: Collection[str] = ()) -> bool:
+        if self.texts.is_in(stored, names):
+            return True
+        # It may be a key such as "welcome-ann@example.com".
+        if any(map(ADDRESS.fullmatch, self.texts.find_parts(stored))):
+            self.uncertain.add(job_id)
+        return False
 
     def _find_arguments(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
         """Yield the ids of the rows that have one of the arguments, in any spelling."""
@@ -184,26 +213,12 @@ class Search:
     def _find_tasks(self, jobs: models.QuerySet[Any], found: set[Any]) -> Iterator[Any]:
         """Yield the ids of the Celery tasks whose message or result has the person's data."""
         tasks = jobs.filter(meta__has_key="celery")
-        rest = tasks = tasks.only("payload", "job_name", "tenant_id", "meta")
-        while page := list(rest[:PAGE]):
-            for row in page:
-                if (task_id := str(row.meta["celery"])) in self.tasks.results:
-                    self._results_with_job.add(task_id)
-                    yield row.pk
-                elif row.pk not in found and self._is_about(row, is_task=True):
-                    yield row.pk
-            rest = tasks.filter(pk__gt=page[-1].pk)
-
-    def _find_encrypted_steps(self, jobs: models.QuerySet[Any]) -> Iterator[Any]:
-        """Yield the ids of the jobs with one of the texts in an encrypted step or message."""
-        for job_id, tenant_id, name, stored in _encrypted_values(jobs):
-            try:
-                value = encode(Owner(job_id, tenant_id).unseal(name, stored)).lower()
-            except (EncryptionKeyMissing, UndecodablePayload):
-                self.unreadable.add(f"job {job_id}")
-                continue
-            if any(text.lower() in value for text in self.texts):
-                yield job_id
+        for row in _in_pages(tasks.only("payload", "job_name", "tenant_id", "meta")):
+            if (task_id := str(row.meta["celery"])) in self.tasks.results:
+                self._results_with_job.add(task_id)
+                yield row.pk
+            elif row.pk not in found and self._is_about(row, is_task=True):
+                yield row.pk
 
     def _is_about(
         self, row: ActiveJob | CompletedJob | CronSchedule, *, is_task: bool = False
@@ -220,7 +235,7 @@ class Search:
             kind = "schedule" if isinstance(row, CronSchedule) else "job"
             self.unreadable.add(f"{kind} {row.pk}")
             return False
-        if self._matches(payload, row.job_name):
+        if self._matches(row, payload):
             return True
         if is_task:
             message = read_message(payload, with_custom=True)
@@ -233,19 +248,39 @@ class Search:
             self.lost_files.add(f"Job {row.pk}: {problem}")
         return False
 
-    def _matches(self, payload: Any, job_name: str) -> bool:
-        places = [payload]
-        if job_name in EVENT_JOBS and isinstance(payload, dict):
-            places.append(payload.get(_EVENT_DATA))
-        if any(_has_argument(place, *argument) for place in places for argument in self.arguments):
-            return True
-        return any(text.lower() in encode(payload).lower() for text in self.texts)
+    def _matches(self, row: Any, payload: Any) -> bool:
+        return any(
+            name in arguments and wanted.matches(arguments[name])
+            for arguments in _arguments_in(payload, row.job_name)
+            for name, wanted in self.arguments
+        ) or self._is_in_row(row, encode(payload), payload)
 
 
-def _encrypted_values(jobs: models.QuerySet[Any]) -> Iterator[Any]:
+def _arguments_in(payload: Any, job_name: str = "") -> Iterator[dict[str, Any]]:
+    """Yield the dicts in a payload whose keys are the names of arguments."""
+    if isinstance(payload, dict):
+        yield payload
+        yield from _arguments_in(payload.get(_TASK_KWARGS))
+        if job_name in EVENT_JOBS:
+            yield from _arguments_in(payload.get(_EVENT_DATA))
+
+
+def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, str | None]]:
+    """Yield a job's id and the text of each encrypted value, or None if it is unreadable."""
     for model, column in VALUE_COLUMNS:
         rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
-        yield from rows.values_list("job_id", "tenant_id", "name", column)
+        for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):
+            try:
+                yield job_id, encode(Owner(job_id, tenant).unseal(name, value))
+            except (EncryptionKeyMissing, UndecodablePayload):
+                yield job_id, None
+
+
+def _in_pages(rows: models.QuerySet[Any]) -> Iterator[Any]:
+    rest = rows
+    while page := list(rest[:PAGE]):
+        yield from page
+        rest = rows.filter(pk__gt=page[-1].pk) if len(page) == PAGE else rows.none()
 
 
 def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:
@@ -262,16 +297,9 @@ def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:
 def _with_text(rows: models.QuerySet[Any]) -> Any:
     """Annotate rows with ``_text``, the concatenation of their private columns."""
     kind: Any = models.TextField()
-    columns = [Cast(name, kind) for name in _PRIVATE[rows.model]]
+    names = place_of(rows.model._meta.db_table).columns
+    columns = [Cast(name, kind) for name in names if name != _NOT_SEARCHED]
     text = Func(Value(" "), *columns, function="concat_ws", output_field=kind)
     # Strip ciphertexts: among thousands of them, one will contain any short name by chance.
     removal = (Value(CIPHERTEXT), Value(""), Value("g"))
     return rows.alias(_text=Func(text, *removal, function="regexp_replace", output_field=kind))
-
-
-def _has_argument(payload: Any, name: str, wanted: Spellings) -> bool:
-    if not isinstance(payload, dict):
-        return False
-    if name in payload and wanted.matches(payload[name]):
-        return True
-    return _has_argument(payload.get(_TASK_KWARGS), name, wanted)

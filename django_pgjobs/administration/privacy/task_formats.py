@@ -108,7 +108,7 @@ def _decode(data: bytes, kind: str, encoding: str) -> Any:
 
 
 def walk(value: Any) -> Iterator[Any]:
-    """Yield a decoded value and everything in it. A pickle may have cycles."""
+    """Yield a decoded value and everything in it but string keys. A pickle may have cycles."""
     waiting, seen = [value], set[int]()
     while waiting:
         if id(one := waiting.pop()) in seen:
@@ -116,7 +116,7 @@ def walk(value: Any) -> Iterator[Any]:
         seen.add(id(one))
         yield one
         if isinstance(one, dict):
-            waiting += [*one, *one.values()]
+            waiting += [*(key for key in one if not isinstance(key, str)), *one.values()]
         elif isinstance(one, list | tuple | set | frozenset):
             waiting += one
         elif isinstance(attributes := getattr(one, "__dict__", None), dict):

@@ -17,6 +17,7 @@ from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
 from .spellings import Spellings
 from .task_formats import Message, read_result, walk
+from .texts import Texts
 
 #: An attribute of a task's handler: a function that returns the names of the task's parameters.
 PARAMETERS: Final = "task_parameters"
@@ -37,7 +38,7 @@ class TaskSearch:
     """
 
     arguments: Sequence[tuple[str, Spellings]]
-    texts: Collection[str]
+    texts: Texts
     wider: TaskSearch | None = None
     _prefixes: set[str] = field(default_factory=lambda: {""})
 
@@ -81,8 +82,9 @@ class TaskSearch:
 
     def _is_in(self, value: Any) -> bool:
         parts = list(walk(value))
-        text = "\0".join(map(_text_of, parts)).lower() if self.texts else ""
-        return any(one.lower() in text for one in self.texts) or any(
+        tasks = {str(_fields_of(part).get("task")) for part in parts}
+        text = "\0".join(one for one in map(_text_of, parts) if one not in tasks)
+        return self.texts.is_in(text, _names_in(parts)) or any(
             name == given and wanted.is_spelled_by(argument)
             for part in (parts if self.arguments else ())
             for given, argument in _arguments_of(part)
@@ -120,7 +122,28 @@ def _arguments_of(value: Any) -> Iterator[tuple[str, Any]]:
             yield from _arguments_of(_Call(task, args if value.get("immutable") else (), kwargs))
 
 
+def _fields_of(value: Any) -> dict[str, Any]:
+    """Return the fields of a call or a signature, or none for any other value."""
+    fields = vars(value) if isinstance(value, _Call) else value
+    return fields if isinstance(fields, dict) and isinstance(fields.get("kwargs"), dict) else {}
+
+
+def _names_in(parts: list[Any]) -> set[str]:
+    calls = filter(None, map(_fields_of, parts))
+    return {str(name) for call in calls for name in (*call, *call["kwargs"])}
+
+
+def names_in_message(message: Message) -> set[str]:
+    """Return the names of a message's headers and keyword arguments."""
+    if isinstance(message.body, bytes):
+        return set(message.headers)
+    args, kwargs, embed = message.body
+    return {*message.headers, *_names_in([_Call(None, args, kwargs), *walk(embed)])}
+
+
 def _text_of(value: Any) -> str:
+    if isinstance(value, dict):
+        return "".join(f',"{key}":' for key in value if isinstance(key, str))
     if isinstance(value, bytes | bytearray):
         return value.decode(errors="replace")
     is_text = isinstance(value, str | int | float | Decimal | UUID | date | time | Exception)

@@ -16,6 +16,7 @@ from celery.utils.time import rate
 
 from ...administration.privacy.erased_tasks import SETTLE
 from ...administration.privacy.task_search import PARAMETERS
+from ...administration.privacy.unreached import RESULT_BACKEND
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
@@ -94,6 +95,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
         run_task(task, context, envelope, body)
 
     vars(run)[PARAMETERS] = cache(partial(_positional_parameters, task))
+    vars(run)[RESULT_BACKEND] = lambda: task.app.backend_cls or task.app.conf.result_backend
     vars(run)[TIME_LIMIT] = task.time_limit or task.soft_time_limit
     retry_on: list[type[Exception]] = []
     if task.acks_late:

@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import re
+import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ...administration.operations.erasure import Erasure, Person, count, erase, find_unmatched
+from ...administration.operations.erasure import Erasure, Person, count, erase, find_matches
 from ...administration.privacy.task_search import parameters_of
+from ...administration.privacy.texts import ADDRESS
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
 from ...parsing import parse_list
 from ...shards import on_shard
 from ...suggestions import nearest
+from ..erasure_list import ErasureList, parse_erasure_list, refuse_columns
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
@@ -63,38 +67,48 @@ class Command(ShardCommand):
             "--reason", default="", help="A reason for the audit log. Don't name the person."
         )
         parser.add_argument("--dry-run", action="store_true", help="Only count the matches.")
+        parser.add_argument(
+            "--all-files",
+            action="store_true",
+            help="Also delete argument files that may be another installation's, as after a "
+            "restore. Never use this in a copy of the database.",
+        )
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        listed = _read_list() if "-" in options["text"] else {}
+        listed = _read_list() if "-" in options["text"] else None
         arguments = [pair for given in options["argument"] for pair in given.items()]
         persons = [
             *(Person(tag=tag) for tag in options["tag"]),
             *(Person(arguments={name: value}) for name, value in arguments),
             *(Person(text=text.strip()) for text in options["text"] if text != "-"),
-            *listed.values(),
         ]
         with showing_progress(self.stderr, "Nothing was changed."):
             for doubt in _find_misspellings(persons):
                 self.warn(doubt)
-            # A single person gets the warning that nothing matched.
-            if listed and len(persons) > 1:
-                self._report_unmatched(listed, chosen_shards(options))
+            if listed:
+                persons += self._review(listed, chosen_shards(options))
             return options | {"persons": _split_lists(persons or [Person()])}
 
-    def _report_unmatched(self, listed: dict[int, Person], aliases: list[str]) -> None:
-        """Name the lines by their numbers, which keeps personal data out of logs."""
-        unmatched = list(listed.values())
-        for alias in aliases:
-            try:
-                with on_shard(alias):
-                    unmatched = find_unmatched(unmatched)
-            except (DatabaseError, OperationError, ShardUnavailable):
-                # The erasure reports this, after it has done what it can.
-                return
-        texts = {person.text for person in unmatched}
-        if numbers := [str(number) for number, one in listed.items() if one.text in texts]:
-            self.warn(f"These lines of the input match no job or schedule: {', '.join(numbers)}.")
+    def _review(self, listed: ErasureList, aliases: list[str]) -> list[Person]:
+        """Show the matches of each line of a list, and return the persons to erase."""
+        try:
+            matches = _match_lines(listed.persons, aliases)
+        except (DatabaseError, OperationError, ShardUnavailable):
+            if listed.titles:
+                raise
+            # The erasure reports this, after it has done what it can.
+            return list(listed.persons.values())
+        persons = listed.confirm(matches)
+        for number in sorted({*listed.headings, *matches} - persons.keys()):
+            self.warn(f"Line {number} is a title or a heading, and is skipped.")
+        for number in persons:
+            self.stderr.write(f"Matches of line {number}: {len(matches[number]):,}", str)
+        if unmatched := {number: one for number, one in persons.items() if not matches[number]}:
+            _require_one_column(unmatched, aliases)
+            numbers = ", ".join(map(str, unmatched))
+            self.warn(f"These lines of the input match no job or schedule: {numbers}.")
+        return list(persons.values())
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema()
@@ -109,17 +123,31 @@ class Command(ShardCommand):
                 return
             self.ask(f"Matching jobs and schedules: {total:,}. Permanently erase the data?")
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
-            done = erase(shell_user(), *persons, reason=options["reason"])
+            done = erase(
+                shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
+            )
         self.write(done, _lines_of(done), options)
-        if done == Erasure(undecoded=done.undecoded) and not self.is_interactive(options):
+        found = replace(done, undecoded=[], uncertain=[], unreached=[])
+        if found == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING)
+        self._warn_of_rest(done)
+        self._require_complete(done)
+
+    def _warn_of_rest(self, done: Erasure) -> None:
+        if done.unreached:
+            self.warn(f"Not searched: {', '.join(done.unreached)}. Erase the data there yourself.")
+        if done.uncertain:
+            self.warn(
+                f"Jobs that may be someone else's were left alone: {len(done.uncertain):,}, such "
+                f"as {done.uncertain[0]}. They have the address inside a longer one, or are "
+                "unique children of a job with the tag. --json lists them all."
+            )
         if done.undecoded:
             self.warn(
                 f"{len(done.undecoded)} Celery tasks, such as {done.undecoded[0]}, can't be "
                 "decoded and were searched only as raw text. Run this command again with their "
                 "serializer, or delete them with pgjobs_purge. --json lists them all."
             )
-        self._require_complete(done)
 
     def _require_complete(self, done: Erasure) -> None:
         if done.lost_files:
@@ -140,21 +168,39 @@ class Command(ShardCommand):
                 f"These jobs were not erased: {ids}. Each is running and was asked to stop, or is "
                 "locked by another transaction and may still run. Run this command again."
             )
+        if done.kept_files:
+            raise CommandError(
+                f"The jobs were erased, but not files such as {done.kept_files[0]}, which may be "
+                "another installation's. In a copy of the database, leave them. After a restore "
+                "or a move, delete the listed files, and use --all-files from now on."
+            )
 
 
-def _read_list() -> dict[int, Person]:
-    """Return the persons on standard input, by line number."""
+def _read_list() -> ErasureList:
     prompt = "Texts to erase, one per line. End with an empty line:"
-    persons = {}
-    for number, line in enumerate(read_lines(prompt, until_empty_line=True), 1):
-        try:
-            if text := line.strip():
-                persons[number] = Person(text=text)
-        except OperationError as error:
-            raise CommandError(f"Line {number}: {error}") from None
-    if not persons:
-        raise CommandError("Standard input has no text to erase.")
-    return persons
+    lines = read_lines(prompt, until_empty_line=True)
+    return parse_erasure_list(lines, is_typed=sys.stdin.isatty())
+
+
+def _match_lines(persons: dict[int, Person], aliases: list[str]) -> dict[int, set[str]]:
+    matches: dict[int, set[str]] = {number: set() for number in persons}
+    for alias in aliases if persons else ():
+        with on_shard(alias):
+            for number, found in zip(persons, find_matches([*persons.values()]), strict=True):
+                matches[number] |= found
+    return matches
+
+
+def _require_one_column(unmatched: dict[int, Person], aliases: list[str]) -> None:
+    """Refuse a line that matches nothing only because it has more than an address."""
+    addresses = {
+        number: Person(text=found[0])
+        for number, one in unmatched.items()
+        if (found := ADDRESS.search(one.text or "")) and found[0] != one.text
+    }
+    for number, matches in _match_lines(addresses, aliases).items():
+        if matches:
+            raise refuse_columns(number)
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
@@ -219,6 +265,7 @@ def _lines_of(done: Erasure) -> Iterator[str]:
     yield f"attempts erased: {done.attempts}"
     yield f"schedules deleted: {done.schedules}"
     yield f"audit log entries erased: {done.entries}"
+    yield from (f"file kept: {name}" for name in done.kept_files)
     if done.declared:
         yield f"schedules to change in the code that declares them: {', '.join(done.declared)}"
 

@@ -1,6 +1,6 @@
 -- erase_text: remove a string from the records that do not belong to a single job.
 --
--- text  text  for example an email address; not empty; matched case-insensitively
+-- text  text  as a regular expression from `Texts.patterns`; matched case-insensitively
 --
 -- Where they contain it, this clears batch names, the details and reasons of audit log entries, the reasons
 -- of bulk actions and pauses, and the saved results of deleted jobs. It deletes the keys that contain it,

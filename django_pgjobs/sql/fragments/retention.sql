@@ -39,5 +39,12 @@ ORDER BY job.@column, job.id
 LIMIT %(limit)s::integer
 FOR UPDATE SKIP LOCKED
 
--- mentions(value): whether a value contains the `text` to erase, ignoring case.
-strpos(lower(@value), lower(%(text)s::text)) > 0
+-- mentions(value): whether a value matches the `text` to erase. See administration/privacy/texts.py.
+(
+    @value ~* %(text)s::text
+    AND (
+        %(text)s::text !~ '^[0-9A-Za-z_]+$'
+        OR @value ~ ('["'']' || %(text)s::text || '\\*["'']:')
+        OR regexp_replace(@value, @FIELD_NAME, ' ', 'g') ~* %(text)s::text
+    )
+)

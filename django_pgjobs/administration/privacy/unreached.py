@@ -1,0 +1,28 @@
+"""Name the copies of jobs' data that an erasure can't search."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from ...conf import get_connection
+from ...definitions.registry import registry
+
+#: An attribute of a Celery task's handler: a function that returns its ``result_backend``.
+RESULT_BACKEND: Final = "result_backend"
+
+#: See sql/partitions/name_archive.sql.
+_ARCHIVE: Final = re.compile(r"(jobs_completed|job_attempts)_\w+_archived\d*")
+
+
+def find_unreached() -> list[str]:
+    """Return this shard's archived partitions, and Celery's result backend unless it is ours."""
+    tables = filter(_ARCHIVE.fullmatch, get_connection().introspection.table_names())
+    registry.discover()
+    backends = {getattr(job.function, RESULT_BACKEND, str)() for job in registry}
+    # The rest of a URL may have a password.
+    kinds = {str(one).partition("://")[0] for one in backends if one} - {"disabled"}
+    return [
+        *(f"Celery result backend {one}" for one in sorted(kinds) if "pgjobs" not in one),
+        *(f"table {name}" for name in tables),
+    ]
