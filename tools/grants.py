@@ -415,6 +415,7 @@ def _add_pages(rights: Rights) -> None:
         ("pgjobs_job_pauses", "DELETE"),
         ("pgjobs_job_periods", "SELECT"),
         ("pgjobs_messages", "UPDATE"),
+        ("pgjobs_output", "UPDATE"),
         ("queue_config", "INSERT"),
         ("queue_config", "UPDATE"),
     ):

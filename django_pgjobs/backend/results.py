@@ -19,9 +19,10 @@ from ..compat import (
     normalize_json,
 )
 from ..definitions.arguments.encryption import stored_arguments
-from ..definitions.arguments.payloads import decode_stored, is_erased
+from ..definitions.arguments.payloads import is_erased
 from ..definitions.attempts.context import JobContext, claimed_meta
 from ..definitions.attempts.errors import class_path
+from ..definitions.attempts.results import decode_result
 from ..outcomes import Cancel
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
@@ -138,7 +139,8 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         finished_at=getattr(job, "completed_at", None),
     )
     if status == TaskResultStatus.SUCCESSFUL:
-        object.__setattr__(result, "_return_value", decode_stored(getattr(job, "result", None)))
+        value = decode_result(job.id, getattr(job, "result", None))
+        object.__setattr__(result, "_return_value", value)
     return result
 
 

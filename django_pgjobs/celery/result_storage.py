@@ -22,6 +22,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
 
 from ..conf import first_shard
+from ..definitions.attempts.sealing import is_sealing, seal_bytes, unseal_bytes
 from ..store.celery_results import (
     delete_result,
     read_results,
@@ -51,6 +52,14 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
 
     def as_uri(self, include_password: bool = False) -> str:
         return "pgjobs://"
+
+    def encode(self, data: Any) -> Any:
+        # Celery often stores a state without naming its task, so those of all tasks are sealed.
+        encoded = super().encode(data)
+        return seal_bytes(ensure_bytes(encoded)) if is_sealing() else encoded
+
+    def decode(self, payload: Any) -> Any:
+        return super().decode(unseal_bytes(payload) if isinstance(payload, bytes) else payload)
 
     def get(self, key: str) -> bytes | None:
         return self.mget([key])[0]

@@ -293,6 +293,7 @@ class OutputPiece(InternalModel):
     is_closed = models.BooleanField()
     is_cut = models.BooleanField()
     text = VerbatimField()
+    plain_length = models.IntegerField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_output"

@@ -17,10 +17,10 @@ from django.apps import apps
 from django.db import connections
 
 from ..conf import get_settings
-from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.progress import JobProgress, progress_of
-from ..definitions.attempts.results import check_stored, missing_reason
-from ..exceptions import JobNotFound
+from ..definitions.attempts.results import read_result
+from ..definitions.attempts.sealing import UNREADABLE
+from ..exceptions import JobNotFound, ResultNotStored
 from ..parsing import Duration, ParseError, parse_id, short_repr
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus
@@ -58,7 +58,7 @@ class JobState:
     progress: JobProgress | None = None
     result: Any = None
     error: str | None = None
-    missing_reason: str | None = None
+    unreadable: Any = None
 
 
 class _StateCache:
@@ -139,10 +139,10 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
 
         Raises:
             ResultNotStored: the value could not be stored, and ``EXACT_OUTCOMES`` is on.
+            EncryptionKeyMissing: it is encrypted with a key that this process doesn't have.
         """
         state = self._read_details()
-        check_stored(self.id, state.missing_reason)
-        return state.result
+        return read_result(self.id, state.unreadable) if state.unreadable else state.result
 
     @property
     def error(self) -> str | None:
@@ -371,14 +371,13 @@ def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
     if not has_details:
         return state
     stored = getattr(job, "result", None)
-    return replace(
-        state,
-        has_details=True,
-        progress=progress_of(getattr(job, "progress", None)),
-        result=decode_stored(stored),
-        missing_reason=missing_reason(stored),
-        error=error,
-    )
+    progress = progress_of(getattr(job, "progress", None))
+    state = replace(state, has_details=True, progress=progress, error=error)
+    try:
+        return replace(state, result=read_result(job_id, stored))
+    except (ResultNotStored, *UNREADABLE):
+        # Only reading the result raises, so the status needs no key.
+        return replace(state, unreadable=stored)
 
 
 def _pauses(timeout: Duration) -> Iterator[float]:

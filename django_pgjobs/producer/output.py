@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from ..conf import get_connection
+from ..definitions.attempts.sealing import OUTPUT
 from ..states import FINAL, JobStatus
 from ..store.failures import noting_failure
 from ..store.output import StoredPiece, read_output
@@ -93,6 +95,10 @@ def _find_jobs(ids: set[int]) -> dict[int, Any]:
     return {job_id: active.get(job_id) or find_among(tables, job_id) for job_id in ids}
 
 
+def _text_of(job_id: int, piece: StoredPiece) -> str:
+    return str(OUTPUT.unseal(job_id, json.loads(piece.text))) if piece.is_sealed else piece.text
+
+
 def _advance(job: Any, at: Position, pieces: list[StoredPiece]) -> JobOutput:
     is_restart = False
     if at.claim != job.claims:
@@ -104,7 +110,7 @@ def _advance(job: Any, at: Position, pieces: list[StoredPiece]) -> JobOutput:
     number = max((one.number for one in pieces if one.claim == job.claims), default=at.number)
     is_cut = bool(at.is_cut) or any(one.is_cut for one in pieces)
     return JobOutput(
-        text="".join(one.text for one in pieces),
+        text="".join(_text_of(job.pk, one) for one in pieces),
         position=f"{job.claims}-{number}-{at.rows + len(pieces)}-{is_cut:d}",
         is_restart=is_restart,
         is_cut=is_cut,

@@ -11,6 +11,7 @@ from typing import Final
 
 from django.db import connections
 
+from ..definitions.attempts.sealing import UNREADABLE
 from ..shards import on_shard
 from .output import JobOutput, Reader, find_output
 
@@ -58,6 +59,13 @@ def _answer(alias: str, requests: _Requests) -> None:
     try:
         with on_shard(alias):
             found = find_output(list(requests.values()))
+    except UNREADABLE as error:
+        # Only the readers of that job get the error.
+        for future, reader in requests.items():
+            if len(requests) == 1:
+                future.set_exception(error)
+            else:
+                _answer(alias, {future: reader})
     except BaseException as error:  # otherwise the readers would wait forever
         for future in requests:
             future.set_exception(error)

@@ -26,6 +26,7 @@ class NewPiece:
     is_closed: bool
     is_cut: bool
     text: str
+    plain_length: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +52,7 @@ class StoredPiece:
     number: int
     is_cut: bool
     text: str = field(repr=False)
+    is_sealed: bool = False
 
 
 def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:

@@ -12,10 +12,9 @@ from typing import Any, Final, Literal
 from .. import signals
 from ..conf import get_shards
 from ..definitions.arguments.encryption import read_arguments
-from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.errors import BETWEEN
-from ..definitions.attempts.results import check_stored, missing_reason
+from ..definitions.attempts.results import read_result
 from ..definitions.registry import registry
 from ..definitions.steps.journal import Journal
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
@@ -68,9 +67,7 @@ class JobRun:
     @property
     def result(self) -> Any:
         """The handler's return value, as it was stored."""
-        stored = getattr(self.job, "result", None)
-        check_stored(self.id, missing_reason(stored))
-        return decode_stored(stored)
+        return read_result(self.id, getattr(self.job, "result", None))
 
     @property
     def output(self) -> str:

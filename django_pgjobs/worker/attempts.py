@@ -12,6 +12,7 @@ from typing import Any
 
 from django.dispatch import Signal
 
+from ..definitions.arguments.encryption import has_encrypted
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
@@ -190,6 +191,7 @@ def context_of(
         _shard=job.shard,
         _breaker=job.breaker,
         _meta=job.meta,
+        _has_encrypted=has_encrypted(job.payload),
         _stopping=stopping,
         _sink=sink,
     )

@@ -1,9 +1,11 @@
-"""Key rotation: re-encrypt stored arguments with the first key in the settings."""
+"""Key rotation: re-encrypt stored values with the first key in the settings."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import chain
 from typing import Any, Final
 
 from django.db import models, transaction
@@ -19,8 +21,18 @@ from ...definitions.arguments.encryption import (
 )
 from ...definitions.arguments.files import files_of, read_remaining_files, write_files
 from ...definitions.arguments.old_workers import unguard_payload, unguard_value
-from ...definitions.arguments.payloads import encode, is_erased
+from ...definitions.arguments.payloads import encode, is_erased, unkept_reason
 from ...definitions.arguments.protection import names_to_encrypt
+from ...definitions.attempts.sealing import (
+    UNREADABLE,
+    has_first_key,
+    is_sealed,
+    is_sealing,
+    parse_bytes,
+    seal_bytes,
+    seals,
+    unseal_bytes,
+)
 from ...definitions.registry import registry
 from ...definitions.steps.values import FAILED, Owner, is_encrypted
 from ...exceptions import (
@@ -30,11 +42,13 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS
 from ...store.connections.hidden_values import bound_on_server
 from ...terminal import count_for_progress, note_progress
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from .sealed_values import HOLDERS, Holder, Value, Visit
 
 #: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
 _BATCH: Final = 200
@@ -45,7 +59,7 @@ _PASSES: Final = 5
 
 @dataclass(slots=True)
 class Reencryption:
-    """The result of a re-encryption, as numbers of jobs, schedules, steps and messages.
+    """The result of a re-encryption, as numbers of rows.
 
     Attributes:
         changed: re-encrypted.
@@ -63,9 +77,9 @@ class Reencryption:
 
 @on_all_shards
 def reencrypt() -> Reencryption:
-    """Encrypt the arguments, steps and messages of all jobs and schedules with the first key.
+    """Encrypt the stored values of all jobs and schedules with the first key.
 
-    This includes plaintext arguments that their job now declares as encrypted. Afterward the other
+    This includes plaintext values that their job now declares as encrypted. Afterward the other
     keys are needed only for backups.
 
     Raises:
@@ -83,6 +97,8 @@ def reencrypt() -> Reencryption:
                 _reencrypt(model, ids, done)
                 if model is not CronSchedule:
                     _reencrypt_steps(model, ids, done)
+        for holder in (*HOLDERS, *_CELERY_HOLDERS):
+            _reseal_table(holder, done)
         changed += done.changed
         if not done.outdated:
             break
@@ -96,10 +112,16 @@ def encrypt_steps(ids: list[int]) -> None:
 
 @dataclass(slots=True)
 class _Pass:
-    """The counts of one pass over the tables."""
+    """The counts of one pass over the tables.
+
+    Attributes:
+        unreadable: whether each is a schedule, and its id.
+        sealing: the jobs whose plaintext results, cursors, output and logs have to be encrypted.
+    """
 
     changed: int = 0
-    unreadable: set[tuple[Any, int]] = field(default_factory=set)
+    unreadable: set[tuple[bool, Any]] = field(default_factory=set)
+    sealing: set[int] = field(default_factory=set)
     outdated: int = 0
     lost_files: set[str] = field(default_factory=set)
 
@@ -132,8 +154,11 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except (EncryptionKeyMissing, UndecodablePayload):
-            done.unreadable.add((model, row.pk))
+            done.unreadable.add((model is CronSchedule, row.pk))
             continue
+        has_encrypted = isinstance(row.payload, dict) and bool(encrypted_names(row.payload))
+        if model is not CronSchedule and seals(row.job_name, has_encrypted=has_encrypted):
+            done.sealing.add(row.pk)
         if payload is not None:
             wanted[row.pk] = (row.payload, payload)
     if not wanted:
@@ -155,7 +180,7 @@ def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
             try:
                 after = _encrypted_value(row, before)
             except (EncryptionKeyMissing, UndecodablePayload):
-                done.unreadable.add((model, row.job_id))
+                done.unreadable.add((False, row.job_id))
                 continue
             if after is not None:
                 unchanged = part.objects.filter(pk=row.pk, **{column: before})
@@ -173,6 +198,49 @@ def _encrypted_value(row: Any, stored: str) -> str | None:
         return None
     owner = Owner(row.job_id, row.tenant_id)
     return owner.seal(row.name, encode(owner.unseal(row.name, stored)))
+
+
+def _reseal_table(holder: Holder, done: _Pass) -> None:
+    """Encrypt a table's results, cursors, output or logs, each row in its own transaction."""
+    connection, visit = get_connection(), partial(_resealed, done.sealing)
+    for row in chain.from_iterable(holder.pages()):
+        try:
+            columns = holder.rewrite(row, visit)
+        except UNREADABLE:
+            done.unreadable.add((False, getattr(row, holder.key)))
+            continue
+        if not (
+            after := {name: new for name, new in columns.items() if new != getattr(row, name)}
+        ):
+            continue
+        done.outdated += 1
+        before, rows = {name: getattr(row, name) for name in after}, holder.find(row)
+        with transaction.atomic(using=connection.alias), bound_on_server(connection):
+            # A handler's transaction may lock its cursor for hours.
+            if before in rows.select_for_update(skip_locked=True).values(*after):
+                done.changed += rows.update(**after)
+
+
+def _resealed(sealing: set[int], value: Value) -> Any:
+    """Return a value as it should be stored."""
+    seal, job_id, stored, job_name = value
+    if stored is None or unkept_reason(stored) is not None or has_first_key(stored):
+        return stored
+    if is_sealed(stored) or job_id in sealing or (job_name and seals(job_name)):
+        return seal.seal(job_id, seal.unseal(job_id, stored))
+    return stored
+
+
+def _reseal_for_celery(row: Any, _: Visit) -> dict[str, Any]:
+    sealed = parse_bytes(stored := bytes(row.result))
+    is_outdated = is_sealing() if sealed is None else not has_first_key(sealed)
+    return {"result": seal_bytes(unseal_bytes(stored))} if is_outdated else {}
+
+
+_CELERY_HOLDERS: Final = (
+    Holder(CeleryResult, "key", ~models.Q(result=b""), _reseal_for_celery),
+    Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reseal_for_celery),
+)
 
 
 def _write(

@@ -204,9 +204,11 @@ def _is_encrypted(value: Any) -> bool:
 def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
     key_id, token = _parts(value[_ENCRYPTED])
     fernet = _fernets(get_settings().encryption_keys).get(key_id)
+    # No argument has a name such as "$result".
+    what = f"The {name[1:]}" if name.startswith("$") else f"The argument {name!r}"
     if fernet is None:
         raise EncryptionKeyMissing(
-            f"The argument {name!r} of {job_name} is encrypted with key id {key_id!r}, which is "
+            f"{what} of {job_name} is encrypted with key id {key_id!r}, which is "
             "not in this process's PGJOBS['ENCRYPTION_KEYS']."
         )
     from cryptography.fernet import InvalidToken  # noqa: PLC0415
@@ -215,11 +217,11 @@ def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
         tenant, owner, argument, plain = json.loads(fernet.decrypt(token))
     except InvalidToken:
         raise UndecodablePayload(
-            f"The argument {name!r} of {job_name} cannot be decrypted because it was changed."
+            f"{what} of {job_name} cannot be decrypted because it was changed."
         ) from None
     if (tenant, argument) != (tenant_id, name) or not _is_for(owner, job_name):
         raise UndecodablePayload(
-            f"The argument {name!r} of {job_name} cannot be used: it was encrypted for the "
+            f"{what} of {job_name} cannot be used: it was encrypted for the "
             f"argument {argument!r} of {owner} and tenant {tenant}."
         )
     return plain

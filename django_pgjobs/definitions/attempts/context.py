@@ -30,6 +30,7 @@ from .output import START, Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress, text_of
 from .results import parents_of
+from .sealing import LOG, seals
 from .timeouts import NO_OVERTIME, Overtime, uninterruptible
 from .uids import uid_of
 
@@ -91,6 +92,7 @@ class JobContext(BaseJobContext):
     _overtime: Overtime = field(default=NO_OVERTIME, repr=False, compare=False)
     _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
+    _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
     # The worker reads this instead of is_cancelled, which notes that the handler knows.
     _stop_reason: StopReason = StopReason.NONE
@@ -193,8 +195,9 @@ class JobContext(BaseJobContext):
                 rolled back.
             InvalidPayload: The value cannot be serialized, or takes more than 1 MB.
         """
+        key = self.id, self._fence_token
         with on_shard(self.database):
-            outlast_outage(self, lambda: move_cursor(self.id, self._fence_token, value))
+            outlast_outage(self, lambda: move_cursor(*key, value, seals=seals_values(self)))
         self._has_saved_cursor = True
         self._overtime.note_progress()
 
@@ -305,7 +308,9 @@ def open_output(context: JobContext) -> Output | None:
     with _opening:
         if context._output is None and context._sink is not None:
             key = context.id, context._fence_token
-            context._output = Output(context._sink, key, context.claims)
+            context._output = Output(
+                context._sink, key, context.claims, seals=seals_values(context)
+            )
     return context._output
 
 
@@ -327,6 +332,18 @@ def is_final_error(context: JobContext, error: BaseException) -> bool:
 def captured_log(context: JobContext) -> AttemptLog | None:
     """Return what the handler has logged, or None if it has logged nothing."""
     return context.log  # type: ignore[attr-defined, no-any-return]
+
+
+def log_to_store(context: JobContext, *, has_failed: bool) -> str | None:
+    """Return the attempt's log as it is stored, or None if it isn't kept."""
+    captured = captured_log(context)
+    text = None if captured is None else captured.text(has_failed=has_failed)
+    return LOG.dumps(context.id, text) if text and seals_values(context) else text
+
+
+def seals_values(context: JobContext) -> bool:
+    """Return whether the attempt's result, cursor, output and log are encrypted."""
+    return seals(context.name, has_encrypted=context._has_encrypted)  # noqa: SLF001
 
 
 def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:

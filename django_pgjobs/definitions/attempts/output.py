@@ -40,7 +40,10 @@ class OutputSink(Protocol):
 class Output:
     """What one attempt writes. ``key`` is the job's id and the fencing token."""
 
-    def __init__(self, sink: OutputSink, key: tuple[int, int], claims: int) -> None:
+    def __init__(
+        self, sink: OutputSink, key: tuple[int, int], claims: int, *, seals: bool = False
+    ) -> None:
+        self.seals = seals
         self.key, self.claims = (JobId(key[0]), FenceToken(key[1])), claims
         self._sink = sink
         self._open: set[Section] = set()

@@ -10,6 +10,7 @@ from ...exceptions import ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
 from ..arguments.payloads import decode_stored, unkept_reason
+from .sealing import RESULT
 
 
 def has_exact_outcomes() -> bool:
@@ -28,6 +29,17 @@ def check_stored(job_id: int, reason: str | None) -> None:
         raise ResultNotStored(
             f"Job {job_id} is completed, but its result was not stored: {reason}"
         )
+
+
+def decode_result(job_id: int, stored: Any) -> Any:
+    """Decrypt and decode a result, given as parsed JSON. Raises one of ``UNREADABLE``."""
+    return decode_stored(RESULT.unseal(job_id, stored))
+
+
+def read_result(job_id: int, stored: Any) -> Any:
+    """Like ``decode_result``, but also raises as ``check_stored`` does."""
+    check_stored(job_id, missing_reason(stored))
+    return decode_result(job_id, stored)
 
 
 class _ParentWithoutResult(EndedParent):
@@ -65,7 +77,7 @@ def decode_parent(
     """Return a job's outcome for a job that waited for it. ``stored`` is parsed JSON."""
     if (reason := missing_reason(stored)) is not None:
         return _ParentWithoutResult(job_id, name, reason)
-    return EndedParent(job_id, name, status, decode_stored(stored), error)
+    return EndedParent(job_id, name, status, decode_result(job_id, stored), error)
 
 
 def parents_of(job_id: int) -> list[EndedParent]:

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_encrypt``: encrypt stored arguments with the newest key."""
+"""``manage.py pgjobs_encrypt``: encrypt stored values with the newest key."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ..shard_command import ShardCommand
 
 class Command(ShardCommand):
     help = (
-        "Re-encrypt stored arguments with the first key in PGJOBS['ENCRYPTION_KEYS'], so that the "
+        "Re-encrypt stored values with the first key in PGJOBS['ENCRYPTION_KEYS'], so that the "
         "other keys can be removed."
     )
 

@@ -100,6 +100,8 @@ CREATE TABLE pgjobs_output (
     -- The size limit was exceeded here.
     is_cut     boolean NOT NULL,
     text       text    NOT NULL,
+    -- The number of characters before encryption. Null if the text is not encrypted.
+    plain_length integer,
 
     CONSTRAINT pgjobs_output_pkey PRIMARY KEY (job_id, claim, number)
 );

@@ -9,7 +9,7 @@
 -- Index   jobs_active_pkey, pgjobs_output_pkey, pgjobs_steps_pkey
 WITH pieces AS MATERIALIZED (
     SELECT given.fence_token, earlier.address, earlier.step, earlier.in_step, earlier.is_kept,
-        length(earlier.text) + earlier.is_cut::integer AS size
+        coalesce(earlier.plain_length, length(earlier.text)) + earlier.is_cut::integer AS size
     FROM @given_claims()
     CROSS JOIN LATERAL @find_owned(given, %(worker_id)s::text) AS job
     CROSS JOIN LATERAL @earlier_output(job) AS earlier

@@ -18,6 +18,7 @@ from psycopg.errors import InsufficientPrivilege, UndefinedTable, Untranslatable
 
 from ...definitions.attempts.errors import as_ascii, escaped
 from ...definitions.attempts.output import FLUSH_WITHIN, MAX_OUTPUT, Output, Section
+from ...definitions.attempts.sealing import OUTPUT
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient
@@ -50,7 +51,11 @@ class _Stream:
             self.size += len(text)
             self.number += 1
             (step, in_step, is_closed), is_cut = section, 0 <= room < len(text)
-            yield NewPiece(*output.key, self.number, step, in_step, is_closed, is_cut, text[:room])
+            text = text[:room]
+            piece = NewPiece(*output.key, self.number, step, in_step, is_closed, is_cut, text)
+            if output.seals and text:
+                piece.text, piece.plain_length = OUTPUT.dumps(piece.id, text), len(text)
+            yield piece
 
 
 class OutputWriter:
@@ -132,7 +137,7 @@ class OutputWriter:
         while self._pieces:
             # All of it together could exceed the size limit of a parameter.
             sizes = accumulate(len(piece.text) for piece in self._pieces)
-            count = sum(size <= MAX_OUTPUT for size in sizes)
+            count = max(1, sum(size <= MAX_OUTPUT for size in sizes))
             self._insert(self._pieces[:count])
             del self._pieces[:count]
 

@@ -15,7 +15,7 @@ from datetime import timedelta
 from typing import Final
 
 from ...conf import LONGEST_DURATION
-from ...definitions.attempts.context import captured_log, is_final_error
+from ...definitions.attempts.context import is_final_error, log_to_store
 from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
@@ -81,10 +81,8 @@ def classify(attempt: Attempt, error: BaseException) -> Ending:
         ending = _uninspectable(attempt, failure)
     with suppress(BaseException):
         ending = attempt.lifecycle.amend(ending, attempt.context, error)
-    captured = captured_log(attempt.context)
-    if captured is None:
-        return ending
-    return replace(ending, log=captured.text(has_failed=ending.outcome in FAILURES))
+    kept = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
+    return ending if kept is None else replace(ending, log=kept)
 
 
 def _classify(attempt: Attempt, error: BaseException) -> Ending:

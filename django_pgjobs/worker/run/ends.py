@@ -7,6 +7,7 @@ wins, and the signals are sent and the outcome is submitted once, by any of them
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -21,9 +22,10 @@ from ... import signals
 from ...conf import get_settings
 from ...definitions.arguments.payloads import encode_result, encode_unkept
 from ...definitions.attempts.chunks import ChunkedJob, Completion
-from ...definitions.attempts.context import StopReason, captured_log, has_seen_stop
+from ...definitions.attempts.context import StopReason, has_seen_stop, log_to_store, seals_values
 from ...definitions.attempts.errors import message_of
 from ...definitions.attempts.results import has_exact_outcomes
+from ...definitions.attempts.sealing import RESULT
 from ...definitions.pools import PROCESSES
 from ...outcomes import Retry
 from ...states import FAILURES, Outcome
@@ -110,14 +112,15 @@ def success(attempt: Attempt, result: Any) -> Success:
     try:
         if result is not None:
             text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+            if seals_values(attempt.context):
+                text = RESULT.dumps(job.id, json.loads(text))
             outcome.result = adapt_result(text, attempt.context.database)
     except BaseException as error:  # the result's own methods may raise anything
         # The work is done, so this must not cause a retry.
         message = "The job's result was not stored: %s id=%s name=%s"
         log(logging.ERROR, message, reason := message_of(error), job.id, job.job_name)
         outcome.result = encode_unkept(reason)
-    if (captured := captured_log(attempt.context)) is not None:
-        outcome.log = captured.text(has_failed=False)
+    outcome.log = log_to_store(attempt.context, has_failed=False)
     return outcome
 
 

@@ -1,0 +1,184 @@
+"""Find the results, cursors, output and logs in stored rows, for key rotation and erasure."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from django.db.models import Q, QuerySet
+
+from ...definitions.arguments.old_workers import unguard_value
+from ...definitions.arguments.payloads import encode
+from ...definitions.attempts.sealing import (
+    CURSOR,
+    LOG,
+    OUTPUT,
+    RESULT,
+    UNREADABLE,
+    Seal,
+    is_sealed,
+    parse_log,
+)
+from ...definitions.steps.values import Owner
+from ...models import CompletedJob, JobAttempt, JobCursor
+from ...models.internal import BatchOutcome, JobDependency, OutputPiece
+from ...models.steps import JobStep
+
+_PAGE: Final = 100
+
+
+class Value(NamedTuple):
+    """A stored value as parsed JSON, sealed or not. A copy may know the name of its job."""
+
+    seal: Seal
+    job_id: int
+    stored: Any
+    job_name: str | None = None
+
+
+#: Takes a value, and returns what to store instead.
+Visit = Callable[[Value], Any]
+
+
+def _log(job_id: int, stored: str | None, visit: Visit) -> Any:
+    log = visit(Value(LOG, job_id, parse_log(stored)))
+    return json.dumps(log) if is_sealed(log) else log
+
+
+def _in_job(row: Any, visit: Visit) -> dict[str, Any]:
+    result = visit(Value(RESULT, row.pk, row.result))
+    return {"result": result, "log": _log(row.pk, row.log, visit)}
+
+
+def _in_attempt(row: Any, visit: Visit) -> dict[str, Any]:
+    return {"log": _log(row.job_id, row.log, visit)}
+
+
+def _in_cursor(row: Any, visit: Visit) -> dict[str, Any]:
+    match row.cursor:
+        case {"$receipt": [text, log], **others} if not others:
+            result = visit(Value(RESULT, row.pk, json.loads(text or "null")))
+            text = json.dumps(result) if is_sealed(result) else text
+            return {"cursor": {"$receipt": [text, _log(row.pk, log, visit)]}}
+    return {"cursor": visit(Value(CURSOR, row.pk, row.cursor))}
+
+
+def _in_output(row: Any, visit: Visit) -> dict[str, Any]:
+    text = visit(Value(OUTPUT, row.job_id, json.loads(row.text) if row.plain_length else row.text))
+    if not is_sealed(text):
+        return {}
+    return {"text": json.dumps(text), "plain_length": row.plain_length or len(row.text)}
+
+
+def _in_wait(row: Any, visit: Visit) -> dict[str, Any]:
+    owner = Owner(row.job_id, row.tenant_id)
+    before = owner.unseal(row.name, row.result) or []
+    after = [
+        [job_id, name, status, visit(Value(RESULT, job_id, result, name)), error]
+        for job_id, name, status, result, error in before
+    ]
+    if after == before:
+        return {}
+    text, encrypts = json.dumps(after, ensure_ascii=False), is_sealed(unguard_value(row.result))
+    return {"result": owner.seal(row.name, text, encrypts=encrypts)}
+
+
+def _in_dependency(row: Any, visit: Visit) -> dict[str, Any]:
+    return {"result": visit(Value(RESULT, row.parent_id, row.result))}
+
+
+def _in_batch(row: Any, visit: Visit) -> dict[str, Any]:
+    return {"result": visit(Value(RESULT, row.job_id, row.result, row.job_name))}
+
+
+class Holder(NamedTuple):
+    """A table with such values.
+
+    Attributes:
+        key: the first column of an index.
+        condition: selects the rows that have a value.
+        rewrite: visits each value in a row, and returns the columns to store.
+    """
+
+    model: type[Any]
+    key: str
+    condition: Q
+    rewrite: Callable[[Any, Visit], dict[str, Any]]
+
+    def pages(self) -> Iterator[list[Any]]:
+        """Yield all rows with a value."""
+        rows = self.model.objects.filter(self.condition)
+        keys = left = rows.order_by(self.key).values_list(self.key, flat=True).distinct()
+        while page := list(left[:_PAGE]):
+            yield list(rows.filter(**{f"{self.key}__in": page}))
+            left = keys.filter(**{f"{self.key}__gt": page[-1]})
+
+    def find(self, row: Any) -> QuerySet[Any]:
+        """Return a queryset of one row."""
+        rows: QuerySet[Any] = self.model.objects.filter(pk=row.pk)
+        return rows.filter(**{self.key: getattr(row, self.key)})
+
+
+_HAS_RESULT: Final = Q(result__isnull=False)
+_HAS_LOG: Final = Q(log__isnull=False)
+_PARTS: Final = (
+    Holder(JobCursor, "job_id", Q(cursor__isnull=False), _in_cursor),
+    Holder(CompletedJob, "id", _HAS_RESULT | _HAS_LOG, _in_job),
+    Holder(JobAttempt, "job_id", _HAS_LOG, _in_attempt),
+    Holder(OutputPiece, "job_id", ~Q(text=""), _in_output),
+    Holder(JobStep, "job_id", _HAS_RESULT & Q(kind__in=["job", "batch"]), _in_wait),
+)
+_COPIES: Final = (
+    Holder(BatchOutcome, "batch_id", _HAS_RESULT, _in_batch),
+    Holder(JobDependency, "job_id", _HAS_RESULT, _in_dependency),
+)
+HOLDERS: Final = (*_PARTS, *_COPIES)
+
+
+def read_sealed(jobs: QuerySet[Any]) -> Iterator[tuple[int, str | None]]:
+    """Yield the id of a job and the text of its sealed values, or None for an unreadable one."""
+    ids = list(jobs.values_list("pk", flat=True))
+    for start in range(0, len(ids), _PAGE):
+        for holder in _PARTS:
+            yield from _read_part(holder, ids[start : start + _PAGE])
+
+
+def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, str | None]]:
+    rows = holder.model.objects.filter(holder.condition, **{f"{holder.key}__in": ids})
+    separator = "\n"
+    if holder.model is OutputPiece:
+        # A name can be split between rows. See sql/output/search_output.sql.
+        rows = rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number")
+        separator = ""
+    texts = defaultdict[int, list[str]](list)
+    for row in rows:
+        if (text := _read(holder, row)) is None:
+            yield getattr(row, holder.key), None
+        elif text:
+            texts[getattr(row, holder.key)].append(text)
+    yield from ((job_id, separator.join(parts)) for job_id, parts in texts.items())
+
+
+def read_sealed_copies() -> Iterator[tuple[QuerySet[Any], str | None]]:
+    """Like ``read_sealed``, for each row that saves the result of a job that left the history."""
+    for holder in _COPIES:
+        for page in holder._replace(condition=Q(result__has_key="$encrypted")).pages():
+            yield from ((holder.find(row), _read(holder, row)) for row in page)
+
+
+def _read(holder: Holder, row: Any) -> str | None:
+    texts = []
+
+    def collect(value: Value) -> Any:
+        if is_sealed(value.stored):
+            plain = value.seal.unseal(value.job_id, value.stored)
+            texts.append(plain if isinstance(plain, str) else encode(plain))
+        return value.stored
+
+    try:
+        holder.rewrite(row, collect)
+    except UNREADABLE:
+        return None
+    return "\n".join(texts)

@@ -1,0 +1,117 @@
+"""Encryption of what an attempt stores: its result, cursor, output and log.
+
+A sealed value looks like an encrypted argument. It is bound to its kind and its job's id, but not
+to a tenant or a job name, which the saved copies of a result lack. Readers go by the stored form
+and never by the setting, so that it can be turned on and off.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from base64 import b64decode, b64encode
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ...conf import get_settings
+from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ..arguments.encryption import (
+    CIPHERTEXT,
+    decrypt_arguments,
+    encrypt_arguments,
+    encrypted_names,
+    needs_new_key,
+)
+from ..steps.values import is_encrypted
+
+#: What reading a sealed value may raise.
+UNREADABLE: Final = (EncryptionKeyMissing, UndecodablePayload)
+
+_SEALED_TEXT: Final = re.compile(rf'\{{"\$encrypted": \[{CIPHERTEXT}\]\}}')
+
+#: No serializer accepts this, so a release that can't decrypt the rest raises an error.
+_SEALED_BYTES: Final = b"\xc1pgjobs-encrypted:"
+
+
+def is_sealing() -> bool:
+    """Return whether ``PGJOBS["ENCRYPT_RESULTS"]`` is on, and there is a key."""
+    settings = get_settings()
+    return settings.encrypt_results and bool(settings.encryption_keys)
+
+
+def seals(job_name: str, *, has_encrypted: bool = False) -> bool:
+    """Return whether a job's values are sealed. An on_failure job inherits ``has_encrypted``."""
+    return is_sealing() and (has_encrypted or is_encrypted(job_name))
+
+
+def is_sealed(stored: Any) -> bool:
+    """Return whether parsed JSON is a sealed value."""
+    return bool(encrypted_names({"value": stored}))
+
+
+def has_first_key(stored: Any) -> bool:
+    """Return whether parsed JSON is sealed with the key that encrypts."""
+    return is_sealed(stored) and not needs_new_key({"value": stored})
+
+
+@dataclass(frozen=True, slots=True)
+class Seal:
+    """Encrypts one kind of value. A ``job_id`` of None stands for Celery's result backend."""
+
+    name: str
+
+    def seal(self, job_id: int | None, value: Any) -> Any:
+        """Encrypt parsed JSON with the first key."""
+        return encrypt_arguments({self.name: value}, [self.name], **_binding(job_id))[self.name]
+
+    def dumps(self, job_id: int | None, value: Any) -> str:
+        """Like ``seal``, but return JSON text."""
+        return json.dumps(self.seal(job_id, value))
+
+    def unseal(self, job_id: int | None, stored: Any) -> Any:
+        """Return parsed JSON, decrypted if necessary. Raises one of ``UNREADABLE``."""
+        return decrypt_arguments({self.name: stored}, **_binding(job_id))[self.name]
+
+    def show(self, job_id: int, stored: Any) -> Any:
+        """Like ``unseal``, for an operator, who gets the reason instead of an unreadable value."""
+        try:
+            return self.unseal(job_id, stored)
+        except UNREADABLE as error:
+            return str(error)
+
+
+RESULT: Final = Seal("$result")
+CURSOR: Final = Seal("$cursor")
+OUTPUT: Final = Seal("$output")
+LOG: Final = Seal("$log")
+
+
+def _binding(job_id: int | None) -> dict[str, Any]:
+    return {"job_name": "a Celery task" if job_id is None else f"job {job_id}", "tenant_id": 0}
+
+
+def parse_log(stored: str | None) -> Any:
+    """Return a stored log as ``unseal`` takes it. A plain one starts with a time or a note."""
+    return json.loads(stored) if stored and _SEALED_TEXT.fullmatch(stored) else stored
+
+
+def show_log(job_id: int, stored: str | None) -> str | None:
+    """Return the text of a stored log, or why it can't be read."""
+    text: str | None = LOG.show(job_id, parse_log(stored))
+    return text
+
+
+def seal_bytes(data: bytes) -> bytes:
+    """Encrypt a result that Celery has serialized."""
+    return _SEALED_BYTES + RESULT.dumps(None, b64encode(data).decode()).encode()
+
+
+def parse_bytes(stored: bytes) -> Any:
+    """Return the sealed value in a Celery result, or None if it is plain."""
+    return json.loads(stored[len(_SEALED_BYTES) :]) if stored.startswith(_SEALED_BYTES) else None
+
+
+def unseal_bytes(stored: bytes) -> bytes:
+    """Return a Celery result, decrypted if necessary. Raises one of ``UNREADABLE``."""
+    sealed = parse_bytes(stored)
+    return stored if sealed is None else b64decode(RESULT.unseal(None, sealed))
