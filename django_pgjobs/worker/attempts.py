@@ -316,6 +316,11 @@ class AttemptsInFlight:
             self._is_woken = False
             return condition()
 
+    def times_out(self, condition: Callable[[], bool], *, timeout: float) -> bool:
+        """Wait like ``wait_for``, but keep a wake-up. Return whether nothing has happened."""
+        with self._changed:
+            return not self._changed.wait_for(lambda: self._is_woken or condition(), timeout)
+
     def wait_until_none(self, *, timeout: float) -> bool:
         """Wait until nothing is in flight. Return False after ``timeout`` seconds."""
         with self._changed:
