@@ -146,6 +146,7 @@ class LimitUse(InternalModel):
     total = models.BigIntegerField()
     cost = models.BigIntegerField()
     expires_at = models.DateTimeField()
+    last_tenant = models.BigIntegerField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "limit_uses"

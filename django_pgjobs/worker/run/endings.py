@@ -42,6 +42,7 @@ from ...definitions.retries import (
 )
 from ...exceptions import (
     EncryptionKeyMissing,
+    EventRefused,
     JobTimeout,
     MigrationPending,
     NewerPayload,
@@ -196,6 +197,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         error_message=message_of(error),
         traceback=traceback_of(error),
         fingerprint=fingerprint_of(error),
+        is_refusal=isinstance(error, EventRefused) and not error.is_outage,
     )
     # Another framework has already acted on its task's error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):
