@@ -14,7 +14,9 @@ from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import display
+from ...definitions.attempts.sealing import RESULT
 from ...definitions.steps.failures import MAX_DETAIL_BYTES
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
@@ -91,7 +93,9 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> Paged[Row]:
     for step in steps.annotate(stored=_stored("value", shows=shows, limit=limit)):
         state, color = _STATES[step.status]
         kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
-        value = _text_of(job, step.name, step.stored, is_error=step.status == "failed")
+        value = _text_of(
+            job, step.name, step.stored, "error" if step.status == "failed" else step.kind
+        )
         took = step.finished_at - step.started_at if step.finished_at else None
         url = action_url(request, job, REDRIVE_FROM, step.name)
         rows.append(
@@ -137,16 +141,19 @@ def _stored(column: str, *, shows: bool, limit: Any = _BYTES_READ) -> Any:
     return Case(is_large, default=F(column), output_field=TextField())
 
 
-def _text_of(job: BaseJob, name: str, stored: str | None, *, is_error: bool = False) -> str:
+def _text_of(job: BaseJob, name: str, stored: str | None, kind: str = "message") -> str:
     if stored is None:
         return ""
     if not stored:
         return _("Too large to show here. Use manage.py pgjobs_show.")
     owner = Owner(job.pk, job.tenant_id)
     try:
-        value = owner.unseal(name, stored) if is_error else owner.read(name, stored)
+        value = owner.unseal(name, stored)
+        if kind in {"job", "batch"} and value:
+            value = [[pk, *facts, RESULT.unseal(pk, one), why] for pk, *facts, one, why in value]
+        value = value if kind == "error" else decode_stored(value)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return str(error)
-    if is_error:
+    if kind == "error":
         return shorten(f"{short_class(value['classes'][0])}: {value['message']}")
     return "" if value is None else Truncator(display(value)).chars(_CHARACTERS_SHOWN)
