@@ -22,8 +22,9 @@ from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
 from ...definitions.arguments.masking import mask, mask_arguments
-from ...definitions.arguments.payloads import decode_stored, unkept_reason
+from ...definitions.arguments.payloads import unkept_reason
 from ...definitions.arguments.typed_text import display
+from ...definitions.attempts.sealing import CURSOR, show_log
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
@@ -31,7 +32,6 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...producer.output import Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only
@@ -56,6 +56,7 @@ from .list_page import TITLES
 from .lists import Suspension
 from .log_notes import explain_missing_log
 from .relatives import find_schedule, link_jobs, read_relatives
+from .stored_values import show_output, show_result
 from .tables import find_visible_job, visible_jobs
 
 #: Attempts per page, counting from the newest.
@@ -136,7 +137,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         listed = Pager(request, ATTEMPTS_SHOWN, "attempts").read(history)
         newest = list(history[:ATTEMPTS_SHOWN]) if listed.previous else listed
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
-        output = output_of([(job, Position())])[0] if shows and job.claims else None
+        output = show_output(job) if shows and job.claims else None
         wait = find_wait(job)
         steps = read_timeline(request, job)
     attempts = newest[::-1]
@@ -196,7 +197,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         attempts=listed,
         log_note=explain_missing_log(job, attempts) if shows else "",
         schedule=find_schedule(page.admin_site, request, job),
-        cursor=saved and saved.cursor,
+        cursor=saved and CURSOR.show(job.pk, saved.cursor),
         relatives=read_relatives(page.admin_site, request, job),
         shows_payloads=shows,
         **(_private_context(job) if shows else {}),
@@ -280,7 +281,7 @@ def _events_of(
             attempt.duration,
             attempt.worker_id,
             attempt.claim if attempt.error_class else None,
-            attempt.log if shows_payloads else None,
+            show_log(job.pk, attempt.log) if shows_payloads else None,
         )
     if is_newest and job.generation > generation:
         yield Event(job.locked_at or job.scheduled_at, _("Redriven"))
@@ -296,7 +297,7 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
         case CompletedJob(status=JobStatus.COMPLETED):
             text = _("attempt %(attempt)d completed") % known
             took = job.completed_at - job.locked_at if job.locked_at else None
-            log = job.log if shows_payloads else None
+            log = show_log(job.pk, job.log) if shows_payloads else None
             yield Event(job.locked_at, text, "completed", took=took, worker=worker, log=log)
         case CompletedJob(status=JobStatus.CANCELLED):
             yield Event(job.completed_at, _("cancelled"), "cancelled")
@@ -353,7 +354,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     if isinstance(job, CompletedJob):
         context["message"] = job.error_message
         context["unkept"] = unkept_reason(job.result)
-        context["result"] = _text_of(job.result)
+        context["result"] = show_result(job)
     try:
         arguments = stored_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
@@ -383,12 +384,3 @@ def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | 
     if mask_arguments(job.job_name, arguments) != arguments or mask(options) != options:
         return None
     return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
-
-
-def _text_of(result: Any) -> str | None:
-    if result is None:
-        return None
-    try:
-        return display(decode_stored(result))
-    except UndecodablePayload:
-        return str(result)

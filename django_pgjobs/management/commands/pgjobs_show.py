@@ -12,6 +12,7 @@ from ...celery.display import readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
 from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.old_workers import unguard_result, unguard_value
+from ...definitions.attempts.sealing import RESULT, show_log
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -114,7 +115,8 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
-    details["result"] = unguard_result(details["result"])
+    details["result"] = unguard_result(RESULT.show(job.pk, details["result"]))
+    details["log"] = show_log(job.pk, details["log"])
     if (task_id := task_id_of(job.meta)) is None:
         return details
     call = read_call(job.payload)
@@ -156,7 +158,7 @@ def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
         "worker": attempt.worker_id,
         "error": attempt.error_message or attempt.error_class,
         "traceback": attempt.traceback,
-        "log": attempt.log,
+        "log": show_log(attempt.job_id, attempt.log),
     }
 
 
