@@ -92,8 +92,8 @@ PLACES: Final = (
     Place("pgjobs_job_pauses", TRACE, ("pause_reason",)),
     Place("pgjobs_alerts", TRACE, ("state",)),
     Place("database_state", TRACE, ("facts",)),
-    Place("pgjobs_celery_results", CELERY, ("result",)),
-    Place("pgjobs_celery_chord_parts", CELERY, ("result",)),
+    Place("pgjobs_celery_results", CELERY, sealed=("result",)),
+    Place("pgjobs_celery_chord_parts", CELERY, sealed=("result",)),
     Place("pgjobs_celery_bus", TRANSIENT, ("payload",)),
 )
 

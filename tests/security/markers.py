@@ -73,7 +73,7 @@ def plant(declare, secret, label):
 
 
 def plant_in_celery(secret):
-    """Leave a finished task and an open chord. Encryption doesn't reach their results."""
+    """Leave a finished task and an open chord."""
     from celery import chord
 
     from tests.celery.transport.tasks import add, app, keep

@@ -19,7 +19,8 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.job_data import ATTEMPT, PART, places_of
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
-from django_pgjobs.operations import Person, erase
+from django_pgjobs.models.internal import JobDependency
+from django_pgjobs.operations import Person, erase, purge
 from django_pgjobs.testing import run_jobs
 from tests.app import tasks
 from tests.app.jobs import collect, echo
@@ -137,6 +138,24 @@ def test_the_name_of_an_argument_or_a_field_is_no_match(celery, settings, encryp
     for text in ("Email", "email", "Price", "kwargs", "tuple", "tags", "annlee"):
         done = erase(Person(text=text))
         assert done.jobs == done.entries == (text == "annlee"), text
+
+
+def test_an_accent_matches_whether_or_not_it_is_composed():
+    echo.enqueue("zoë@example.com")
+
+    assert erase(Person(text="zoe\u0308@example.com")).jobs == 1
+
+
+def test_sealed_results_without_a_job_are_erased(celery, settings):
+    settings.PGJOBS = settings.PGJOBS | ENCRYPTED
+    echo.using(after=echo.enqueue(ANN), delay=3600).enqueue()
+    celery_tasks.add.delay(ANN, "")
+    run_jobs()
+    purge([job.pk for job in CompletedJob.objects.all()])
+    assert JobDependency.objects.get().result
+
+    assert erase(Person(text=ANN)).jobs == 1
+    assert JobDependency.objects.get().result is None
 
 
 class TestLists:

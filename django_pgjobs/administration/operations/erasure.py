@@ -161,6 +161,8 @@ def erase(
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = [*search.texts.patterns.values()] if tenants is None else []
         done.entries = sum(erase_text(connection, text) for text in texts)
+        for copy in search.find_sealed_copies() if texts else ():
+            copy.update(result=None)
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):
             search.tasks.erase_results(results[start : start + BATCH])
@@ -168,7 +170,7 @@ def erase(
         if done.schedules or texts or results:
             details = {"schedules": done.schedules, "entries": done.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
-    done.unreadable = sorted(search.unreadable)
+    done.unreadable = sorted(search.unreadable | search.tasks.unreadable)
     done.lost_files = sorted(search.lost_files)
     done.undecoded = sorted(search.undecoded)
     done.uncertain = [f"job {one}" for one in sorted(search.uncertain - {*ids, *done.running})]

@@ -38,6 +38,7 @@ from ...store.output import search_output
 from ...terminal import count_for_progress, note_progress
 from ..access.tenants import within
 from .places import model_of
+from .sealed_values import read_sealed, read_sealed_copies
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message
 from .task_search import PAGE, TaskSearch, names_in_message
@@ -109,6 +110,14 @@ class Search:
             return []
         return sorted(self.tasks.results.keys() - self._results_with_job)
 
+    def find_sealed_copies(self) -> Iterator[models.QuerySet[Any]]:
+        """Yield each row with one of the texts in the encrypted result of a deleted job."""
+        for row, text in read_sealed_copies():
+            if text is None:
+                self.unreadable.add("the result of a deleted job")
+            elif self.texts.is_in(text):
+                yield row
+
     def find(self, model: type[Any], among: list[Any] | None = None) -> list[Any]:
         """Return the sorted ids of the rows with the person's data, optionally ``among`` some."""
         found: set[Any] = set()
@@ -172,10 +181,10 @@ class Search:
         for model in {*map(model_of, places_of(ATTEMPT, PART))} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=ids)).filter(wanted)
             yield from parts.annotate(stored=F("_text")).values_list("job_id", "stored")
-        pieces = _with_text(OutputPiece.objects.order_by("claim", "step", "-in_step", "number"))
+        pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
         for job_id in search_output(get_connection(), ids, self.texts.patterns):
-            own = pieces.filter(job_id=job_id).annotate(stored=F("_text"))
-            yield job_id, "".join(own.values_list("stored", flat=True))
+            own = pieces.filter(job_id=job_id, plain_length=None)
+            yield job_id, "".join(own.values_list("text", flat=True))
 
     def _is_in_row(self, row: Any, stored: str, payload: Any) -> bool:
         """Return whether a text is in what a job or a schedule stores, apart from its names."""
@@ -267,6 +276,7 @@ def _arguments_in(payload: Any, job_name: str = "") -> Iterator[dict[str, Any]]:
 
 def _read_encrypted(jobs: models.QuerySet[Any]) -> Iterator[tuple[int, str | None]]:
     """Yield a job's id and the text of each encrypted value, or None if it is unreadable."""
+    yield from read_sealed(jobs)
     for model, column in VALUE_COLUMNS:
         rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
         for job_id, tenant, name, value in rows.values_list("job_id", "tenant_id", "name", column):

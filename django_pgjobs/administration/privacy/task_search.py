@@ -13,6 +13,7 @@ from uuid import UUID
 from django.db.models import QuerySet
 
 from ...conf import first_shard
+from ...definitions.attempts.sealing import UNREADABLE, unseal_bytes
 from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
 from .spellings import Spellings
@@ -40,6 +41,7 @@ class TaskSearch:
     arguments: Sequence[tuple[str, Spellings]]
     texts: Texts
     wider: TaskSearch | None = None
+    unreadable: set[str] = field(default_factory=set)
     _prefixes: set[str] = field(default_factory=lambda: {""})
 
     def is_in_message(self, message: Message) -> bool:
@@ -64,7 +66,7 @@ class TaskSearch:
             return
         found, results = self.results, CeleryResult.objects.using(first_shard())
         keys = {prefix + _TASK_KEY + one: one for one in task_ids for prefix in self._prefixes}
-        stored = _scan(results.filter(pk__in=list(keys)), "key")
+        stored = self._scan(results.filter(pk__in=list(keys)), "key")
         private = [key for key, value in stored if keys[key] in found or not _is_bare(value)]
         results.filter(pk__in=private).delete()
         # Without the row, the chord's body would run with a result missing.
@@ -74,11 +76,25 @@ class TaskSearch:
         # The project's Celery app may register serializers.
         registry.discover_as_worker()
         results = CeleryResult.objects.using(first_shard()).filter(key__contains=_TASK_KEY)
-        for key, value in _scan(results, "key"):
+        for key, value in self._scan(results, "key"):
             prefix, _, task_id = key.partition(_TASK_KEY)
             self._prefixes.add(prefix)
             yield task_id, [task_id, _private_part(value)]
-        yield from _scan(_chord_parts(), "task_id")
+        yield from self._scan(_chord_parts(), "task_id")
+
+    def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
+        """Yield a column and the decoded result of each row, or None without its key."""
+        rest = rows
+        while page := list(rest.order_by("pk")[:PAGE]):
+            for row in page:
+                key, result = getattr(row, column), None
+                try:
+                    result = read_result(unseal_bytes(bytes(row.result)))
+                except UNREADABLE:
+                    if self.texts or self.arguments:
+                        self.unreadable.add(f"Celery result {key}")
+                yield key, result
+            rest = rows.filter(pk__gt=page[-1].pk)
 
     def _is_in(self, value: Any) -> bool:
         parts = list(walk(value))
@@ -166,11 +182,3 @@ def _is_bare(result: Any) -> bool:
 
 def _chord_parts() -> QuerySet[Any]:
     return CeleryChordPart.objects.using(first_shard()).filter(is_addition=False)
-
-
-def _scan(rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
-    """Yield a column and the decoded result of each row."""
-    rest = rows
-    while page := list(rest.order_by("pk")[:PAGE]):
-        yield from ((getattr(row, column), read_result(bytes(row.result))) for row in page)
-        rest = rows.filter(pk__gt=page[-1].pk)

@@ -11,6 +11,7 @@ import json
 import re
 from collections.abc import Collection, Iterable
 from typing import Final
+from unicodedata import normalize
 from urllib.parse import quote
 
 from ...definitions.arguments.payloads import encode
@@ -46,8 +47,10 @@ class Texts:
     def __init__(self, texts: Iterable[str]) -> None:
         self.patterns: dict[str, str] = {}
         for text in texts:
-            start, end = (_START, _END) if ADDRESS.fullmatch(text) else ("", "")
-            self.patterns |= {one: start + re.escape(one) + end for one in _spell(text)}
+            composed = normalize("NFC", text)
+            start, end = (_START, _END) if ADDRESS.fullmatch(composed) else ("", "")
+            spellings = _spell(text) | _spell(composed) | _spell(normalize("NFD", text))
+            self.patterns |= {one: start + re.escape(one) + end for one in spellings}
 
     def __bool__(self) -> bool:
         return bool(self.patterns)
