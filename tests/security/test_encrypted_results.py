@@ -21,6 +21,7 @@ from django_pgjobs.definitions.attempts.sealing import RESULT, show_log
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EncryptionKeyMissing, UndecodablePayload
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
+from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.producer.output import Position
 from django_pgjobs.producer.output_poller import _answer
 from django_pgjobs.store.handlers import read_receipt
@@ -287,3 +288,26 @@ def test_the_output_limit_counts_plain_characters(declare):
 
     output = job.read_output()
     assert (len(output.text), output.text[-2:], output.is_cut) == (MAX_OUTPUT, "ab", True)
+
+
+def test_an_erasure_finds_a_text_in_each_kind_of_value(declare):
+    @declare(name="look_up", encrypt=True, keep_logs="all")
+    def look_up(context, where):
+        found = {where: SECRET}
+        logging.getLogger("shop").warning("Found %s", found.get("log"))
+        context.save_cursor(found.get("cursor"))
+        context.step("first", lambda: context.write(found.get("output", "")[:5]))
+        context.write(found.get("output", "")[5:])
+        return found.get("result", "kept")
+
+    jobs = [look_up.enqueue(where) for where in ("log", "cursor", "output", "result", "nowhere")]
+    parent = look_up.enqueue("result")
+    noop.using(after=parent, delay=HOUR).enqueue()
+    run_jobs()
+    operations.purge([parent.id])
+    assert JobDependency.objects.get().result
+
+    operations.erase(operations.Person(text=SECRET))
+
+    assert [job.result for job in jobs] == [None, None, None, None, "kept"]
+    assert JobDependency.objects.get().result is None
