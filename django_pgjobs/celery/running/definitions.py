@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -17,6 +16,7 @@ from celery.utils.time import rate
 from ...administration.privacy.erased_tasks import SETTLE
 from ...administration.privacy.task_search import PARAMETERS
 from ...administration.privacy.unreached import RESULT_BACKEND
+from ...definitions.arguments.masking import positional_names
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.definition import queue_problems
@@ -116,8 +116,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "")
 
 def _positional_parameters(task: Any) -> list[str]:
     # With autoretry_for, run() wraps the bound method, which signature() follows.
-    parameters = inspect.signature(task.run).parameters.values()
-    return [one.name for one in parameters if one.kind < one.VAR_POSITIONAL]
+    return positional_names(task.run)
 
 
 def _named_after(task: Any, run: Callable[..., None]) -> Callable[..., None]:
