@@ -56,6 +56,7 @@ class Place(NamedTuple):
 
 _LABELS: Final = ("meta", "idempotency_key", "group_key")
 
+#: Values move down this list, so a key rotation in this order misses none that is on its way.
 PLACES: Final = (
     Place("cron_schedules", OWNER, ("name",), sealed=("payload",)),
     Place(
@@ -64,6 +65,7 @@ PLACES: Final = (
         (*_LABELS, "held_by", "cancel_reason", "progress", "inspection"),
         sealed=("payload",),
     ),
+    Place("job_cursors", PART, sealed=("cursor",)),
     Place(
         "jobs_completed",
         OWNER,
@@ -71,7 +73,6 @@ PLACES: Final = (
         sealed=("payload", "result", "log"),
     ),
     Place("job_attempts", ATTEMPT, ("error_message", "traceback"), sealed=("log",)),
-    Place("job_cursors", PART, sealed=("cursor",)),
     Place("pgjobs_steps", PART, ("name", "topics", "message"), sealed=("result", "error")),
     Place("pgjobs_messages", PART, ("name", "topic", "key"), sealed=("payload",)),
     Place("pgjobs_output", PART, sealed=("text",)),

@@ -41,13 +41,15 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
+from ...job_data import PLACES
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
-from ...models.steps import VALUE_COLUMNS
+from ...models.steps import VALUE_COLUMNS, JobMessage
 from ...store.connections.hidden_values import bound_on_server
 from ...terminal import count_for_progress, note_progress
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from .places import model_of
 from .sealed_values import HOLDERS, Holder, Value, Visit
 
 #: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
@@ -97,8 +99,9 @@ def reencrypt() -> Reencryption:
                 _reencrypt(model, ids, done)
                 if model is not CronSchedule:
                     _reencrypt_steps(model, ids, done)
-        for holder in (*HOLDERS, *_CELERY_HOLDERS):
-            _reseal_table(holder, done)
+        for model in (model_of(place) for place in PLACES if place.sealed):
+            if model not in _ONLY_ARGUMENTS:
+                _reseal_table(_HOLDER_OF[model], done)
         changed += done.changed
         if not done.outdated:
             break
@@ -241,6 +244,10 @@ _CELERY_HOLDERS: Final = (
     Holder(CeleryResult, "key", ~models.Q(result=b""), _reseal_for_celery),
     Holder(CeleryChordPart, "group_id", ~models.Q(result=b""), _reseal_for_celery),
 )
+_HOLDER_OF: Final = {holder.model: holder for holder in (*HOLDERS, *_CELERY_HOLDERS)}
+
+#: The places that have no sealed values besides arguments and messages.
+_ONLY_ARGUMENTS: Final = (CronSchedule, ActiveJob, JobMessage)
 
 
 def _write(
