@@ -19,7 +19,7 @@ from .enqueued import EnqueuedJob, handle_of
 from .former_names import find_renamed, former_gates
 from .key_order import ContendedKeyError
 from .links import link_jobs
-from .next_runs import is_next_run, pass_key_after_commit
+from .next_runs import is_next_run
 from .succession import disown_cancelled
 from .waking import wake_for
 
@@ -72,7 +72,6 @@ def _add_next_run(
     for index, job in enumerate(jobs):
         if job.may_be_next_run and is_next_run(connection, job, own_id := enqueued[index].id):
             (new,) = _insert(connection, [sharing(job)])
-            pass_key_after_commit(connection, job, own_id, new.id)
             found = handle_of(new.id, job, "found")
             enqueued = [found if one.id == own_id else one for one in enqueued]
             enqueued[index] = new

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from inspect import currentframe
 from traceback import walk_stack
-from typing import Any
+from types import FrameType
+from typing import Any, Final
 
-from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models import Manager, Model, QuerySet
 from django.dispatch import Signal
 
 from ..conf import get_settings
@@ -24,15 +24,11 @@ from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidPayload
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from ..store.keys import (
-    Duplicate,
-    find_duplicates,
-    give_up_keys,
-    index_key,
-    lock_duplicates,
-    share_keys,
-)
+from ..store.keys import find_duplicates
 from .former_names import aliases_of
+
+#: The modules that call signal receivers and commit hooks.
+_DISPATCHERS: Final = (Signal.__module__, BaseDatabaseWrapper.__module__)
 
 
 def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[str, Any]) -> bool:
@@ -43,41 +39,18 @@ def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[s
         return False
     is_later = job.scheduled_at > datetime.now(UTC) if job.scheduled_at else bool(job.delay)
     defaults = {name: one.default for name, one in definition.signature.parameters.items()}
-    return (is_later or _differ(arguments, defaults | caller.arguments)) and not _is_in_receiver()
+    is_other_work = is_later or _differ(arguments, defaults | caller.arguments)
+    return is_other_work and not _is_side_effect(definition)
 
 
 def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) -> bool:
     """Return whether the holder of a job's key is the caller, and isn't superseded."""
     if (caller := running_job()) is None or caller.id != holder_id:
         return False
-    found = _find(connection, job, *aliases_of(job))
+    found = find_duplicates(
+        connection, [job, *aliases_of(job)], starts_within=timedelta(0), own_id=None
+    )
     return any(one.id == holder_id and not one.is_superseded for one in found)
-
-
-def pass_key_after_commit(
-    connection: BaseDatabaseWrapper, job: NewJob, old_id: JobId, new_id: JobId
-) -> None:
-    """Move the key in the unique index to the next run, where ``pgjobs_enqueue()`` looks for it.
-
-    Before the commit, the lock would keep the running job's lease from being renewed.
-    """
-
-    def pass_key() -> None:
-        with transaction.atomic(using=connection.alias):
-            locked = lock_duplicates(connection, [old_id, new_id])
-            holders = [one.id for one in _find(connection, job) if one.holds_key]
-            if not {new_id, *holders} <= set(locked):
-                return
-            if old_id in holders:
-                give_up_keys(connection, [old_id])
-                share_keys(connection, {old_id: replace(job, shared_key=job.idempotency_key)})
-            index_key(connection, new_id)
-
-    transaction.on_commit(pass_key, using=connection.alias, robust=True)
-
-
-def _find(connection: BaseDatabaseWrapper, *jobs: NewJob) -> list[Duplicate]:
-    return find_duplicates(connection, jobs, starts_within=timedelta(0), own_id=None)
 
 
 def _differ(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
@@ -94,7 +67,24 @@ def _differ(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     return bool(first != second)
 
 
-def _is_in_receiver() -> bool:
-    """Return whether a signal led to the call. Every run would send it again, as by ``save()``."""
-    modules = (frame.f_globals.get("__name__") for frame, _ in walk_stack(currentframe()))
-    return Signal.__module__ in modules
+def _is_side_effect(definition: JobDefinition) -> bool:
+    """Return whether the call comes from a hook, as of ``save()``, that every run would trigger.
+
+    The search ends at the handler, or at a function that is defined inside it.
+    """
+    handler = f"{definition.function.__module__}.{definition.function.__qualname__}."
+    for frame, _ in walk_stack(currentframe()):
+        module = frame.f_globals.get("__name__")
+        if f"{module}.{frame.f_code.co_qualname}.".startswith(handler):
+            return False
+        if module in _DISPATCHERS or _is_orm_method(frame):
+            return True
+    return False
+
+
+def _is_orm_method(frame: FrameType) -> bool:
+    """Return whether a frame runs one of Django's methods, or an override of one."""
+    return any(
+        hasattr(base, frame.f_code.co_name) and isinstance(frame.f_locals.get("self"), base)
+        for base in (Model, QuerySet, Manager)
+    )

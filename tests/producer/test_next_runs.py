@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 from django.contrib.auth.models import Group
-from django.db import connection
+from django.db import connection, transaction
+from django.db.models import Model, QuerySet
 from django.db.models.signals import post_save
 
 from django_pgjobs import JobContext, enqueue_many
@@ -41,7 +44,10 @@ def test_a_job_keeps_its_retries_and_its_next_run_holds_the_key(declare):
 
     @declare(unique_by=[], backoff=60)
     def poll(context: JobContext) -> None:
-        ids.append(poll.using(delay="1d").enqueue().id)
+        with transaction.atomic():
+            ids.append(poll.using(delay="1d").enqueue().id)
+            # As after a crash at the commit.
+            connection.run_on_commit.clear()
         if context.attempt == 1:
             raise ConnectionError
 
@@ -95,3 +101,62 @@ def test_a_superseded_job_has_no_next_run(declare):
     run_jobs(max_jobs=1)
 
     assert not ActiveJob.objects.exists()
+
+
+@pytest.mark.parametrize("way", ["commit hook", "async receiver", "save", "update"])
+def test_a_side_effect_of_a_write_does_not_loop(declare, monkeypatch, way):
+    @declare(unique_by=[])
+    def sync(version: int) -> None:
+        with transaction.atomic():
+            Group.objects.create(name="saved").delete()
+            Groups(Group).update()
+
+    def defer(**kwargs):
+        transaction.on_commit(partial(sync.using(delay=5).enqueue, 1))
+
+    async def receive(**kwargs):
+        await sync.using(delay=5).aenqueue(1)
+
+    def save(self, **kwargs):
+        Model.save(self, **kwargs)
+        sync.using(delay=5).enqueue(self.pk)
+
+    class Groups(QuerySet):
+        def update(self):
+            if way == "update":
+                sync.using(delay=5).enqueue(1)
+
+    if way == "save":
+        monkeypatch.setattr(Group, "save", save)
+    receiver = {"commit hook": defer, "async receiver": receive}.get(way, lambda **_: None)
+    sync.enqueue(0)
+    post_save.connect(receiver, Group)
+    try:
+        run_jobs()
+    finally:
+        post_save.disconnect(receiver, Group)
+
+    assert not ActiveJob.objects.exists()
+
+
+def test_a_handler_may_defer_its_next_run_itself(declare):
+    @declare(unique_by=[])
+    def crawl(page: int) -> None:
+        with transaction.atomic():
+            transaction.on_commit(lambda: crawl.using(delay=5).enqueue(page + 1))
+
+    crawl.enqueue(1)
+    run_jobs()
+
+    assert ActiveJob.objects.get().payload == {"page": 2}
+
+
+def test_an_async_handler_has_a_next_run(declare):
+    @declare(unique_by=[])
+    async def poll() -> None:
+        await poll.using(delay=5).aenqueue()
+
+    first = poll.enqueue()
+    run_jobs()
+
+    assert ActiveJob.objects.get().pk != first.id

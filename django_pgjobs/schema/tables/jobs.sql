@@ -7,7 +7,8 @@
 -- | `data`, `language` | The project's metadata, and the language of the enqueue. |
 -- | `key_order` | The order of dict keys in `payload`. |
 -- | `shared_key`, `key_gate`, `former_gates` | A key that isn't in the unique index, its gate, and its gates under former job names. |
--- | `former_key`, `expired_key` | The key that the job had until it was superseded, or until it expired or gave way to a new job. |
+-- | `former_key` | The key that the job had until it was superseded. |
+-- | `expired_key` | The key that an enqueue took because the job was about to be cancelled. A redrive restores it. `end_reason` says why the job ended. |
 -- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |

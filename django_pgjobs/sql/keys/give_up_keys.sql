@@ -1,4 +1,4 @@
--- give_up_keys: free the keys of unfinished jobs, whether they hold or share them.
+-- give_up_keys: free the keys of children that are about to be cancelled, whether they hold or share them.
 --
 -- ids  bigint[]  locked by the caller
 --
