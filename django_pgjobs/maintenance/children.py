@@ -5,18 +5,36 @@ Admission keeps them from starting. This ends those that no worker is about to c
 
 from __future__ import annotations
 
+import logging
+from contextlib import closing
 from dataclasses import dataclass
 from datetime import timedelta
 from itertools import chain, islice
 from typing import Final
 
+import psycopg
+
+from ..conf import get_settings, get_shards
 from ..producer.unblocking import cancel_late_children
 from ..states import JobStatus
-from ..store.children import check_children, list_children, schedule_sweeps, take_sweeps
+from ..store.children import (
+    check_children,
+    delete_forwards,
+    deliver_forwards,
+    list_children,
+    list_forwards,
+    schedule_sweeps,
+    take_sweeps,
+)
+from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import Executor, JobId, open_transaction
 from .service import Report
 
+logger = logging.getLogger("django_pgjobs.maintenance")
+
 _CHECKS_AT_ONCE: Final = 5_000
+
+_FORWARD_AGAIN_AFTER: Final = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,14 +47,20 @@ class ChildSweeper:
     def run_once(self, connection: Executor, *, batch_size: int) -> Report:
         """Cancel one batch."""
         ended = sweep_children(connection, limit=batch_size)
+        if get_settings().shards:
+            _forward_requests(connection, batch_size)
         return Report(touched=ended, is_full=len(ended) >= batch_size)
 
 
 def sweep_children(connection: Executor, *, limit: int) -> list[JobId]:
     """Cancel up to ``limit`` late children, if a sweep is due, and return their ids."""
     with open_transaction(connection):
-        late = _find_late(connection, limit) if take_sweeps(connection, limit=limit) else []
-        if not late:
+        if not take_sweeps(connection, limit=limit):
+            return []
+        if get_settings().shards and list_forwards(connection, limit=1):
+            # In case a shard is down, or this process dies before it has forwarded them.
+            schedule_sweeps(connection, delay=_FORWARD_AGAIN_AFTER)
+        if not (late := _find_late(connection, limit)):
             return []
         # Some may be locked or over the limit.
         schedule_sweeps(connection)
@@ -44,6 +68,25 @@ def sweep_children(connection: Executor, *, limit: int) -> list[JobId]:
     if running := [job.id for job in found if job.status == JobStatus.RUNNING]:
         schedule_sweeps(connection, running)
     return [job.id for job in found]
+
+
+def _forward_requests(connection: Executor, limit: int) -> None:
+    """Copy the requests that ``replace`` has stored on this shard to the others."""
+    if not (forwards := list_forwards(connection, limit=limit)):
+        return
+    settings, is_complete = get_settings(), True
+    options = SessionOptions.from_settings(settings)
+    for alias in get_shards().keys() - {settings.database}:
+        try:
+            # Unlike Django's connection, a session has timeouts.
+            with closing(Session(alias, "pgjobs maintenance", options)) as session:
+                deliver_forwards(session.connection, forwards)
+        except psycopg.Error as error:
+            is_complete = False
+            message = "Cannot cancel children on shard %s, will retry: %s"
+            logger.warning(message, alias, type(error).__name__)
+    if is_complete:
+        delete_forwards(connection, forwards)
 
 
 def _find_late(connection: Executor, limit: int) -> list[JobId]:

@@ -22,6 +22,7 @@ from ..store.gates.dependencies import (
     read_outsiders,
 )
 from .after_commit import unblock_after_commit
+from .succession import follow_successors
 
 _PROBLEMS: Final = {
     "unknown": "There is no batch {batch}. It was rolled back, its transaction has not committed "
@@ -44,7 +45,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
         outsiders = {one.batch_id: one.job_ids for one in batches}
         wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
-        gates = _add_parents(connection, wanted)
+        gates = _add_parents(connection, follow_successors(connection, wanted))
         # A new batch can't end before its callbacks are visible, so its last member unblocks them.
         unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
     for batch_id, ids in _by_batch(jobs).items():

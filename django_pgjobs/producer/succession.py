@@ -1,20 +1,24 @@
-"""``FULL_REPLACE``: what becomes of the parents and the children of a superseded job."""
+"""``FULL_REPLACE``: what becomes of the parents, children and dependents of a superseded job."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 from secrets import token_urlsafe
+from typing import Final
 
-from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..conf import get_settings, get_shards
+from ..conf import get_settings
 from ..definitions.attempts.context import claimed_meta, running_job
-from ..store.children import check_children, request_cancellation, schedule_sweeps
+from ..store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ..store.execute import JobId
+from ..store.gates.dependencies import Dependency
 from ..store.keys import (
     Duplicate,
+    find_cancelled,
     find_followers,
+    find_successors,
     give_up_keys,
     inherit_parents,
     list_parent_ids,
@@ -26,6 +30,9 @@ from .duplicates import started
 from .enqueued import EnqueuedJob
 from .key_order import ContendedKeyError
 
+#: How far to follow a job whose successors have been superseded in turn.
+_SUCCESSORS_AT_MOST: Final = 1_000
+
 
 def take_over(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
@@ -34,10 +41,11 @@ def take_over(
     old = [one.id for one in started(duplicates)]
     if not (old and get_settings().full_replace) or _is_called_by(old):
         return
-    _cancel_children(connection, old)
+    _cancel_children(connection, old, successor.id)
     if successor.created and (parents := set(list_parent_ids(connection, old))):
         # A parent that waits for an old job is going to wait for the new one.
-        parents -= set(find_followers(connection, parents, [*old, successor.id]))
+        unfinished = [one.id for one in started(duplicates) if one.state != "finished"]
+        parents -= set(find_followers(connection, parents, [*unfinished, successor.id]))
         unblock_after_commit(inherit_parents(connection, successor.id, old, parents))
 
 
@@ -61,6 +69,31 @@ def disown_cancelled(
     return ids
 
 
+def follow_successors(
+    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+) -> Sequence[tuple[JobId, Dependency]]:
+    """Return new jobs' dependencies, with its successor in place of each superseded parent."""
+    if not get_settings().full_replace:
+        return wanted
+    edges = {(job_id, one.parent_id): one for job_id, one in wanted}
+    ids = {one.parent_id for _, one in wanted if not one.is_batch}
+    for _ in range(_SUCCESSORS_AT_MOST):
+        if not (ids and (cancelled := find_cancelled(connection, ids))):
+            break
+        successors = find_successors(connection, cancelled)
+        # A job can wait only for older ones.
+        moves = [edge for edge in edges if successors.get(edge[1], edge[0]) < edge[0]]
+        moved = [
+            (edge[0], replace(edges.pop(edge), parent_id=successors[edge[1]])) for edge in moves
+        ]
+        for job_id, one in moved:
+            # A parent that occurs twice keeps the stricter condition.
+            if edges.setdefault((job_id, one.parent_id), one).wants == "end":
+                edges[job_id, one.parent_id] = one
+        ids = {one.parent_id for _, one in moved}
+    return [(job_id, one) for (job_id, _), one in edges.items()]
+
+
 def _is_called_by(ids: Sequence[JobId]) -> bool:
     """Return whether the caller is one of these jobs or their children, and so continues them."""
     if (caller := running_job()) is None:
@@ -68,18 +101,13 @@ def _is_called_by(ids: Sequence[JobId]) -> bool:
     return not {caller.id, *map(int, claimed_meta(caller).get("workflows", ()))}.isdisjoint(ids)
 
 
-def _cancel_children(connection: BaseDatabaseWrapper, ids: Sequence[JobId]) -> None:
+def _cancel_children(
+    connection: BaseDatabaseWrapper, ids: Sequence[JobId], successor_id: JobId
+) -> None:
     """Leave a request for workers and maintenance, because a producer may not finish jobs."""
     token = token_urlsafe(6)
-
-    def request(alias: str) -> None:
-        request_cancellation(connections[alias], ids, token=token, tenants=None)
-        schedule_sweeps(connections[alias])
-
-    def request_after_commit(alias: str) -> None:
-        transaction.on_commit(lambda: request(alias), using=connection.alias, robust=True)
-
-    request(connection.alias)
-    # The caller's rollback wouldn't undo a request on another shard.
-    for alias in set(get_shards()) - {connection.alias}:
-        request_after_commit(alias)
+    request_cancellation(connection, ids, token=token, tenants=None)
+    schedule_sweeps(connection)
+    if get_settings().shards:
+        # The caller's rollback wouldn't undo a request on another shard.
+        add_forwards(connection, ids, token=token, successor_id=successor_id)

@@ -3,11 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 
 from .connections.arrays import bigints
-from .execute import Executor, JobId, execute, fetch_values, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .keys import redrivable_for
+
+
+@dataclass(frozen=True, slots=True)
+class Forward:
+    """A request to cancel a workflow's children, which other shards may not have yet."""
+
+    workflow_id: JobId
+    token: str
 
 
 def request_cancellation(
@@ -21,6 +30,35 @@ def request_cancellation(
         "period": redrivable_for(),
     }
     execute(connection, "children/request_cancellation", params)
+
+
+def add_forwards(
+    connection: Executor, ids: Iterable[JobId], *, token: str, successor_id: JobId
+) -> None:
+    """Note that other shards need a request. See sql/children/add_forwards.sql."""
+    params = {"ids": bigints(ids), "token": token, "successor_id": successor_id}
+    execute(connection, "children/add_forwards", params | {"period": redrivable_for()})
+
+
+def list_forwards(
+    connection: Executor, *, limit: int, successor_id: int | None = None
+) -> list[Forward]:
+    """Return the requests that other shards need. See sql/children/list_forwards.sql."""
+    params = {"successor_id": successor_id, "limit": limit}
+    return fetch_rows(connection, "children/list_forwards", params, Forward)
+
+
+def deliver_forwards(target: Executor, forwards: Iterable[Forward]) -> None:
+    """Store requests on another shard. This is safe to repeat."""
+    for one in forwards:
+        request_cancellation(target, [one.workflow_id], token=one.token, tenants=None)
+    schedule_sweeps(target)
+
+
+def delete_forwards(connection: Executor, forwards: Sequence[Forward]) -> None:
+    """Note that every shard has these requests. See sql/children/delete_forwards.sql."""
+    keys = [f"{one.workflow_id} {one.token}" for one in forwards]
+    execute(connection, "children/delete_forwards", {"keys": keys, "limit": len(keys)})
 
 
 def record_needs(connection: Executor, found: Sequence[tuple[JobId, str | None]]) -> None:

@@ -87,7 +87,7 @@ class NewJob:
     is_reservation: bool = False
     #: It is inserted even if the job that enqueues it holds its key.
     may_be_next_run: bool = False
-    #: With a key policy, the options to warn about if they aren't applied.
+    #: With a key, the options to warn about if they aren't applied.
     given: Mapping[str, Any] | None = field(default=None, repr=False)
 
     @property

@@ -90,6 +90,8 @@ class StoredOptions:
     id: JobId
     queue: str
     priority: int
+    created_at: datetime
+    started_at: datetime | None
     scheduled_at: datetime
     expires_at: datetime | None
     meta: str | None = field(repr=False)
@@ -209,6 +211,17 @@ def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
 def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     """Return the jobs that have just finished after starting. See sql/keys/find_started.sql."""
     return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
+
+
+def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
+    """Return when some jobs were cancelled, if they were. See sql/keys/find_cancelled.sql."""
+    return dict(run(connection, "keys/find_cancelled", {"ids": bigints(ids)}))
+
+
+def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -> dict[int, JobId]:
+    """Map superseded jobs to their successors. See sql/keys/find_successors.sql."""
+    params = {"ids": bigints(cancelled), "completed_at": list(cancelled.values())}
+    return dict(run(connection, "keys/find_successors", params))
 
 
 def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:

@@ -81,7 +81,7 @@ class Queue:
     def hand_over(self, job):
         """Cancel a superseded job. Whatever was waiting for it now waits for its successor."""
         self.end(job, "cancelled", is_unneeded=True)
-        successor = self.successor(job)
+        successor = job.superseded_by = self.successor(job)
         for name, batch in self.batches.items():
             if job in self.expand([name]):
                 batch.outsiders = batch.outsiders - {job.name} | {successor}

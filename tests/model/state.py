@@ -133,12 +133,14 @@ class Job(Request):
     conditions: set
     #: Whether it can exist beside duplicates: see ``Queue.holders``.
     shares_key: bool = False
-    #: Whether it shared its key with a running job, or with its own next run.
+    #: Whether it shared its key with a running job.
     has_shared_key: bool = False
     #: Whether its successor was erased during this attempt, which is still its last.
     has_erased_successor: bool = False
-    #: Whether it has enqueued its next run, which took over its key.
-    has_passed_key: bool = False
+    #: Whether the holder of its key enqueued it, so that it only shares the key.
+    is_next_run: bool = False
+    #: The successor that it was cancelled for.
+    superseded_by: int | None = None
     #: Whether its last attempt has failed.
     is_retry: bool = False
     is_redriven: bool = False

@@ -38,13 +38,25 @@ class UpdatedQueue(Queue):
             return "replaced", heirs
         new.has_shared_key = any(
             job.status == "running"
-            and not (job.shares_key or job.has_passed_key or self.successor(job))
+            and not (job.shares_key or job.is_next_run or self.successor(job))
             for job in duplicates
         )
         self.supersede(self.write(new), *unstarted)
         if self.settings.full_replace:
             self.inherit_parents(new, started)
         return "added" if duplicates else "created", [new]
+
+    def write(self, job):
+        if self.settings.full_replace:
+            for option in CONDITIONS:
+                setattr(job, option, [self.heir(name) for name in getattr(job, option)])
+        return super().write(job)
+
+    def heir(self, name):
+        """Return the parent that a new dependent waits for in place of this one."""
+        old = self.jobs.get(name)
+        new = old and not old.is_deleted and self.jobs.get(old.superseded_by)
+        return self.heir(new.name) if new and not new.is_deleted else name
 
     def debounce(self, new):
         for job in self.duplicates(new):
@@ -98,5 +110,5 @@ class UpdatedQueue(Queue):
         ):
             return outcome, jobs
         new = self.write(self.draft(request))
-        new.has_shared_key = job.has_shared_key = job.has_passed_key = True
+        new.has_shared_key = new.is_next_run = True
         return "created", [new]

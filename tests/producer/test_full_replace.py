@@ -6,11 +6,15 @@ from contextvars import Context
 from types import SimpleNamespace
 
 import pytest
+from django.db import connection
 
 from django_pgjobs import Cancel, JobContext, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.producer.succession import take_over
+from django_pgjobs.store.keys import Duplicate
 from django_pgjobs.testing import advance, run_jobs
+from tests.app.jobs import noop
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -250,3 +254,33 @@ def test_a_time_beyond_the_old_expiry_is_reported(payroll, caplog):
     payroll.correct.using(delay="1d").enqueue(7, 3100)
 
     assert "expires" in caplog.text
+
+
+@pytest.mark.parametrize("option", ["after", "after_ended"])
+def test_a_later_dependent_of_a_superseded_job_waits_for_its_successor(declare, option):
+    @declare(unique_by=[])
+    def flow(context: JobContext) -> None:
+        context.sleep("pause", 60)
+
+    handles = []
+    for _ in range(3):
+        handles.append(flow.using(replace=True).enqueue())
+        run_jobs()
+    dependent = noop.using(**{option: handles[:2]}).enqueue()
+    run_jobs()
+    assert get_job(dependent.id).status == "blocked"
+
+    advance("1h")
+    run_jobs()
+    assert get_job(dependent.id).status == "completed"
+
+
+def test_a_duplicate_that_failed_during_the_call_stays_a_parent(payroll):
+    failed = payroll.approve.enqueue(False)
+    fallback = noop.using(after_failed=[failed, noop.enqueue()]).enqueue()
+    run_jobs()
+    added = noop.enqueue()
+    take_over(connection, added, [Duplicate(1, one.id, "finished") for one in (failed, fallback)])
+    run_jobs()
+
+    assert added.status == "completed"

@@ -8,6 +8,7 @@
 -- | Also: which job has a key's latest arguments | The job's | The key's gate | That job |
 -- | Also: a conflict marker, which reveals a shared key to older snapshots | The job's | `GATE/SLOT` | 0 |
 -- | Also: a request to cancel children | `pgjobs: children of WORKFLOW` | `TOKEN` or `TOKEN TENANT` | 0 |
+-- | Also: such a request that other shards still need | `pgjobs: forward` | `WORKFLOW TOKEN` | The workflow's successor |
 -- | Also: a child to spare, because another enqueue resolved to it | `pgjobs: needed CHILD/WORKFLOW` | That enqueue's workflows as JSON, `#`, and a UUID | The child |
 -- | Also: a reminder to look for late children at `taken_at` | `pgjobs: sweep` | A UUID | A job whose attempt must end first, or 0 |
 --

@@ -9,6 +9,9 @@
 -- need_name(child, workflow): the job_name of the enqueues that have resolved to a workflow's child.
 (@need_prefix() || @child || '/' || @workflow)
 
+-- forward_name(): the job_name of the requests that have yet to be copied to the other shards.
+'pgjobs: forward'
+
 -- sweep_name(): the job_name of the reminders to look for late children.
 'pgjobs: sweep'
 
