@@ -137,24 +137,62 @@ class Life:
     attempts: list = field(default_factory=list)
     cancels: list = field(default_factory=list)
     next: Life | None = None
-    #: With FULL_REPLACE: the replacements that may have changed its time or its expiry.
-    updates: list = field(default_factory=list)
+    #: With FULL_REPLACE: the replacements that may have reached it, and whether that is certain.
+    updates: dict = field(default_factory=dict)
     #: With FULL_REPLACE: the conditions that it may have from the jobs that it superseded.
     inherited: set = field(default_factory=set)
 
-    @property
-    def timings(self):
-        """The enqueues whose delay may be the job's."""
-        return [self.creator, *(one for one in self.updates if one.delay is not None)]
+    def setters(self, option, until=None):
+        """Return the enqueues whose option may be in force, in the end or after a call.
+
+        There are several only if calls overlapped with each other, or with the job's start or end.
+        """
+        found = [
+            one
+            for one in self.updates
+            if getattr(one, option) is not None
+            and not (until and one.call != until.call and self._is_before(until, one))
+        ]
+        certain = [
+            one
+            for one in found
+            if (self.updates[one] or one is until)
+            and (not until or one.call == until.call or self._is_before(one, until))
+        ]
+        return [
+            one
+            for one in (self.creator, *found)
+            if not any(self._is_before(one, other) for other in certain)
+        ]
+
+    def _is_before(self, one, other):
+        if self.creator in (one, other):
+            return other is not self.creator
+        # Each keeps the row locked from its call until its commit.
+        is_same = one.request == other.request
+        return (
+            one.position < other.position
+            if is_same
+            else one.returned < other.began or one.commits_before(other)
+        )
 
     @property
     def earliest_due(self):
-        return min(one.began + (one.delay or 0) for one in self.timings)
+        return min(one.began + (one.delay or 0) for one in self.setters("delay"))
 
     @property
-    def expiries(self):
-        """The values of ``expires`` that may be the job's."""
-        return [one.expires for one in (self.creator, *self.updates) if one.expires]
+    def deadlines(self):
+        """Times before and after its expiry, which counts from its time when that was set."""
+        return [
+            moment + (timing.delay or 0) + (one.expires or inf)
+            for one in self.setters("expires")
+            for timing in self.setters("delay", until=one)
+            for moment in (timing.began, timing.returned)
+        ]
+
+    @property
+    def has_expiry(self):
+        return min(self.deadlines) < inf
 
     @property
     def started(self):
@@ -164,9 +202,7 @@ class Life:
     @property
     def holds_key_until(self):
         """Before it ended or expired. Maintenance cancels an expired job only later."""
-        if self.runs or not self.expiries:
-            return self.ended
-        return min(self.ended, self.earliest_due + min(self.expiries))
+        return self.ended if self.runs else min(self.ended, *self.deadlines)
 
     @property
     def has_failed(self):
@@ -189,10 +225,11 @@ class Life:
         """Whether it holds up its group from its commit until its end."""
         creator = self.creator
         is_delayed = (
-            any(one.delay for one in self.timings) or creator.kind.uniqueness == "debounce"
+            any(one.delay for one in (creator, *self.updates))
+            or creator.kind.uniqueness == "debounce"
         )
         waits = is_delayed or creator.wants or self.inherited
-        return not waits and (bool(self.runs) or not self.expiries)
+        return not waits and (bool(self.runs) or not self.has_expiry)
 
     def precedes(self, enqueue):
         """Return whether the job was visible to the transaction of a call when the call began."""
@@ -231,6 +268,9 @@ class History:
         self.runs = [self._run(line) for line in self.events("start")]
         self.jobs = {one.job: self._lives(one) for one in self.enqueues if one.created}
         self.lives = [life for lives in self.jobs.values() for life in lives]
+        if self.settings.get("FULL_REPLACE"):
+            for life in sorted(self.lives, key=lambda one: one.job):
+                life.inherited = self._inherited(life.creator)
 
     def events(self, event, **values):
         """Return the lines of an event that have some values."""
@@ -338,27 +378,41 @@ class History:
         # waiting when the scenario cancelled it.
         claims = [run.claimed for run in life.runs] + [one.claimed_at for one in life.attempts]
         if self.settings.get("FULL_REPLACE"):
-            self._add_replacements(life)
-        if not life.expiries:
+            self._add_replacements(life, min(claims, default=-inf if life.runs else life.ended))
+        if not life.has_expiry:
             claims += [one.began for one in life.cancels if not one.was_running]
         life.waiting_until = min(claims, default=-inf)
 
-    def _add_replacements(self, life):
-        creator = life.creator
-        others = [one for one in self.enqueues_with_key(creator) if one is not creator]
-        life.updates = [
-            one
-            for one in others
-            if one.replace
+    def _add_replacements(self, life, unclaimed_until):
+        creator, labels = life.creator, {run.label for run in life.runs}
+        same_key = self.enqueues_with_key(creator)
+        for one in same_key:
+            is_in_time = one.returned >= creator.began and one.began < min(life.started, life.gone)
+            if one is creator or not (one.replace and is_in_time) or one.outcome == "found":
+                continue
+            if one.job == life.job or one.label in labels:
+                life.updates[one] = not life.next or one.returned < life.next.began
             # A replacement returns only one of several jobs with different parents.
-            and (one.job == life.job or any(other.wants for other in (creator, *others)))
-            and one.outcome != "found"
-            and one.returned >= creator.began
-            and one.began < min(life.started, life.gone)
-        ]
-        if creator.outcome == "added":
-            earlier = [one for one in others if one.created and one.began < creator.returned]
-            life.inherited = {one.wants for one in earlier if one.wants}
+            elif any(other.wants and other.began < one.returned for other in same_key):
+                life.updates[one] = (
+                    creator.kind.uniqueness != "debounce"
+                    and life.generation == 0
+                    and life.precedes(one)
+                    and one.returned < min(unclaimed_until, *life.deadlines)
+                )
+
+    def _inherited(self, creator):
+        """Return the conditions of the started jobs that a call may have found unfinished."""
+        return {
+            wants
+            for old in self.lives_with_key(creator)
+            if creator.outcome == "added" and old.job < creator.job
+            if old.began < creator.returned and old.gone > creator.began
+            # A redriven job counts as started if it has steps.
+            if old.generation or old.waiting_until < creator.returned
+            for wants in (old.creator.wants, *old.inherited)
+            if wants
+        }
 
 
 def histories(lines):

@@ -112,8 +112,7 @@ def job_does_not_start_early(history):
             if source.debounces and not source.call_replaces and source.job == life.job:
                 earliest = source.began + (source.delay or DEBOUNCE)
             elif life.creator.kind.uniqueness != "debounce":
-                is_known = source in life.timings
-                earliest = source.began + (source.delay or 0) if is_known else life.earliest_due
+                earliest = life.earliest_due
             else:
                 continue
             if life.started < earliest:
@@ -133,16 +132,9 @@ def dependent_keeps_its_start_time(history):
 def expired_job_never_starts(history):
     """A job that has not started by the time it expires never starts."""
     for life, *_ in history.jobs.values():
-        creator = life.creator
-        labels = {run.label for run in life.runs}
-        expires = creator.expires or any(
-            one.expires for one in life.updates if one.label in labels
-        )
-        if expires and life.runs and creator.kind.uniqueness != "debounce":
-            due = max(one.returned + (one.delay or 0) for one in life.timings)
-            deadline = due + max(life.expiries)
-            if life.waiting_until > deadline:
-                yield (life,)
+        is_debounced = life.creator.kind.uniqueness == "debounce"
+        if life.runs and not is_debounced and life.waiting_until > max(life.deadlines):
+            yield (life,)
 
 
 def started_job_does_not_expire(history):
@@ -175,7 +167,9 @@ def job_is_cancelled_only_for_a_reason(history):
             (one.call_replaces or one.debounces) and one.job != life.job
             for one in history.enqueues_with_key(life.creator)
         )
-        wants = {life.creator.wants, *life.inherited}
+        # Inherited parents have let a job start, so only a redrive can change their verdict.
+        may_change = any(one.began < life.gone for one in history.events("redrive"))
+        wants = {life.creator.wants, *(life.inherited if may_change else ())}
         is_unwanted = not life.runs and bool(wants & {"after", "after_failed"})
         # Between two attempts, a fallback waits again for a parent that is redriven.
         if "after_failed" in wants and life.is_unneeded:
@@ -248,4 +242,9 @@ def _may_expire(history, life):
         return any(one.expires for one in history.enqueues_with_key(life.creator))
     # A job that comes back with its parent keeps its expiry.
     keeps_expiry = life.generation == 0 or life.creator.wants or life.inherited
-    return (life.creator.expires and keeps_expiry) or any(one.expires for one in life.updates)
+    if life.updates and life.generation == 0:
+        return min(life.deadlines) < life.gone
+    return any(
+        one.expires and (keeps_expiry or one.returned > life.began)
+        for one in life.setters("expires")
+    )
