@@ -43,6 +43,7 @@ from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
 from .tenants import default_tenant
+from .unapplied import given_options, warn_if_dropped
 from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
@@ -98,6 +99,7 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
+    job.given = given_options(options) if job.idempotency_key else None
     job.may_be_next_run = conf.unique_next_run and may_be_next_run(job, definition, arguments)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
@@ -156,7 +158,9 @@ def _insert_or_find(job: NewJob) -> EnqueuedJob:
         connection = connections[get_settings().database]
         if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
             warn_if_absorbed([(job, holders[0].id)])
-            return EnqueuedJob(holders[0].id, job.job_name, created=False)
+            found = EnqueuedJob(holders[0].id, job.job_name, created=False)
+            warn_if_dropped(connection, [(job, found)])
+            return found
     # The holder finished between the two statements, or the key is shared.
     return _enqueue_traced([job])[0]
 
@@ -276,6 +280,7 @@ def _enqueue_all(prepared: list[NewJob], reservations: Sequence[NewJob]) -> list
         if any(job.group_key or job.is_debounced for job in prepared):
             assign_positions(connections[alias], _in_group_order(prepared, enqueued))
         warn_if_absorbed(zip(prepared, (one.id for one in enqueued), strict=True))
+        warn_if_dropped(connections[alias], zip(prepared, enqueued, strict=True))
         return handles
 
 

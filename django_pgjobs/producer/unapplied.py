@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Final
 
@@ -18,6 +19,10 @@ logger = logging.getLogger("django_pgjobs")
 
 _TIMES: Final = ("at", "delay", "expires")
 _CHECKED: Final = (*_TIMES, "queue", "priority", "max_attempts", "tags", "meta", "idempotency_key")
+_URGENCY: Final = frozenset({"at", "delay", "queue", "priority"})
+
+#: The job names that ``warn_if_dropped`` has reported.
+_reported: Final[set[str]] = set()
 
 
 def given_options(options: EnqueueOptions) -> dict[str, Any]:
@@ -49,6 +54,42 @@ def warn_if_kept(connection: Executor, enqueued: Iterable[tuple[NewJob, Enqueued
         if job.sets_time and row.expires_at and row.expires_at <= row.scheduled_at:
             message = "Job %d (%s) now expires before it is due. Pass a later expires."
             logger.warning(message, row.id, job.job_name)
+
+
+def warn_if_dropped(connection: Executor, enqueued: Iterable[tuple[NewJob, EnqueuedJob]]) -> None:
+    """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
+    found = {
+        one.id: job
+        for job, one in enqueued
+        if job.given
+        and one.outcome == "found"
+        and not (job.key_policy and job.key_policy.replaces)
+        and not _URGENCY.isdisjoint(job.given)
+        and job.job_name not in _reported
+    }
+    for row in read_options(connection, found) if found else ():
+        job = found[row.id]
+        if job.job_name not in _reported and (dropped := _dropped(job, row)):
+            _reported.add(job.job_name)
+            reason = (
+                f"It is a duplicate of job {row.id}, which keeps its own. Use another key for "
+                "a second job, or reschedule() for a new time. This is logged only once."
+            )
+            warn_unapplied(job.job_name, ", ".join(dropped), reason)
+
+
+def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    due, now = aware(row.scheduled_at), datetime.now(UTC)
+    # A retry overwrites the time that the job was enqueued for.
+    is_waiting = row.started_at is None
+    delay = due.astimezone(UTC) - aware(row.created_at)
+    differs = {
+        "at": is_waiting and max(job.scheduled_at or now, now) != max(due, now),
+        "delay": is_waiting and delay != job.delay,
+        "queue": job.queue != row.queue,
+        "priority": job.priority != row.priority,
+    }
+    return [name for name in job.given or () if differs.get(name)]
 
 
 def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:

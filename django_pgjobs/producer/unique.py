@@ -23,7 +23,7 @@ from .meta import meta_with_order
 from .options import EnqueueOptions
 from .replacement import check_snapshot, enqueue_or_replace
 from .throttle import enqueue_throttled
-from .unapplied import given_options, warn_if_kept, warn_unapplied
+from .unapplied import warn_if_kept, warn_unapplied
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -49,8 +49,6 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
         job.delay = definition.debounce
     if options.replace:
         job.key_policy = _policy_of_replace(job, definition, options)
-    if job.key_policy:
-        job.given = given_options(options)
 
 
 def _policy_of_replace(

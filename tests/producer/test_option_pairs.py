@@ -6,6 +6,7 @@ import re
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from itertools import combinations, count
+from uuid import uuid4
 
 import pytest
 from django.db import connection, transaction
@@ -128,3 +129,23 @@ def test_repeating_a_jobs_options_is_not_reported(caplog):
         noop.using(idempotency_key="key", replace=True, **options).enqueue()
 
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize("is_bulk", [False, True])
+@pytest.mark.parametrize("name", ["queue", "priority", "at", "delay"])
+def test_a_duplicate_with_another_option_is_reported_once(declare, caplog, name, is_bulk):
+    @declare(name=f"duplicate.{uuid4().hex}")
+    def work() -> None: ...
+
+    def enqueue(key):
+        request = work.using(idempotency_key=key, **{name: OPTIONS[name][0]})
+        return enqueue_many([request.prepare()]) if is_bulk else request.enqueue()
+
+    enqueue("same")
+    enqueue("same")
+    assert caplog.messages == []
+
+    work.using(idempotency_key="other").enqueue()
+    enqueue("other")
+    enqueue("other")
+    assert [one.args[:2] for one in caplog.records] == [(work.name, name)]
