@@ -94,7 +94,13 @@ def new_job(
         job.expires_at = aware(options.expires)
     job.idempotency_key = options.idempotency_key
     job.group_key = options.group or definition.group_of(payload)
-    job.meta = encode_meta(options, meta, conf, is_foreign=definition.is_foreign)
+    job.meta = encode_meta(
+        options,
+        meta,
+        conf,
+        is_foreign=definition.is_foreign,
+        is_unique=definition.unique_by is not None,
+    )
     job.batch_id = options.batch
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
