@@ -186,6 +186,10 @@ class RunScript(migrations.RunSQL):
         """Return whether the forward SQL has to run on this database."""
         return True
 
+    def apply(self, connection: BaseDatabaseWrapper) -> None:
+        """Run the forward SQL."""
+        run_script(connection, self._forwards)
+
     def database_forwards(
         self,
         app_label: str,
@@ -197,7 +201,7 @@ class RunScript(migrations.RunSQL):
         if schema_editor.collect_sql:
             super().database_forwards(app_label, schema_editor, from_state, to_state)
         elif router.allow_migrate(connection.alias, app_label) and self.is_needed(connection):
-            run_script(connection, self._forwards)
+            self.apply(connection)
 
     def database_backwards(
         self,

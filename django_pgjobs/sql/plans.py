@@ -21,7 +21,9 @@ PREFIX: Final = "pgjobs_plan_"
 #: The statements that run for every job, or every second.
 PLANNED: Final = (
     "claim/claim_jobs",
+    "claim/claim_jobs_by_name",
     "claim/claim_jobs_of_tenant",
+    "claim/list_fronts",
     "claim/poll_queues",
     "claim/stage_jobs",
     "finish/complete_jobs",

@@ -203,7 +203,7 @@ def read_next_priorities(connection: Executor, queues: list[str]) -> dict[str, i
 
 
 def poll_queues(
-    connection: Executor, *, limit: int
+    connection: Executor, *, limit: int | None
 ) -> tuple[list[str], list[str], timedelta | None]:
     """Return what there is to claim and to stage. See sql/claim/poll_queues.sql."""
     return run(connection, "claim/poll_queues", {"limit": limit})[0]

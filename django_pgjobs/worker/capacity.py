@@ -9,6 +9,11 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
 
+from ..definitions.pools import THREADS
+
+#: A pool of one thread, which only the bypass claims for. See claim/bypass.py.
+SPARE: Final = "spare"
+
 #: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
 #: too little to hold back jobs that another worker could run.
 PREFETCH_SECONDS: Final = 0.075
@@ -122,7 +127,7 @@ class Load:
 class Capacity:
     """The loads of all pools, and the pools that run the jobs of each queue.
 
-    A claim takes from one queue and cannot choose among its jobs. So a queue has room only if
+    An ordinary claim cannot choose among the jobs of its queue. So a queue has room only if
     every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
     here. While an operator has drained the worker (``is_draining``), no queue has room.
     """
@@ -148,7 +153,7 @@ class Capacity:
                 self._queues[pool].add(queue)
         self._known = frozenset(self._pools)
         # A pool that no declared job uses must not hold back the others.
-        self._declared = set().union(*self._pools.values()) or set(self.loads)
+        self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE}
 
     @property
     def has_prefetched(self) -> bool:
@@ -160,6 +165,14 @@ class Capacity:
         if self.is_draining:
             return 0
         return min((load.room for load in self._loads_of(queue)), default=0)
+
+    def room_in(self, pool: str) -> int:
+        """Return how many jobs to claim by name for ``pool``."""
+        if self.is_draining or pool not in self.loads:
+            return 0
+        if pool == SPARE:
+            return 0 if self.loads[THREADS].free else self.loads[SPARE].free
+        return self.loads[pool].room
 
     def free(self, queue: str) -> int:
         """Return how many jobs of ``queue`` could start right away."""
@@ -188,14 +201,14 @@ class Capacity:
         if self.is_draining:
             return frozenset()
         for pool, load in self.loads.items():
-            if pool in self._declared and not is_open(load):
+            if pool in self.used and not is_open(load):
                 # This also drops the undeclared queues, which need every pool.
                 queues = (queues & self._known) - self._queues[pool]
         return queues
 
     def _loads_of(self, queue: str) -> Iterator[Load]:
         # An undeclared queue can hold jobs for any pool.
-        return (self.loads[pool] for pool in self._pools.get(queue) or self._declared)
+        return (self.loads[pool] for pool in self._pools.get(queue) or self.used)
 
 
 class Turns:

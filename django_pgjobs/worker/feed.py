@@ -11,7 +11,7 @@ import logging
 import secrets
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from random import Random
@@ -19,13 +19,15 @@ from typing import Final
 
 from ..conf import PgJobsSettings
 from ..definitions.attempts.output import OutputSink
+from ..definitions.pools import THREADS
 from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
 from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
 from .attempts import Attempt, AttemptsInFlight, context_of
-from .capacity import Capacity, Turns
+from .capacity import SPARE, Capacity, Turns
 from .claim.admission import Admission
+from .claim.bypass import Bypass
 from .claim.caps import CapSlots
 from .claim.celery_queues import find_celery_queues
 from .claim.chores import Chores, WorkFinder
@@ -69,6 +71,7 @@ class FeedDependencies:
         on_empty: Called when a database has no job left that could run now.
         on_isolation: Called while a database has been unreachable for longer than a lease.
         is_told_to_stop: Returns whether the worker is stopping on request, as in a deploy.
+        in_flight: The attempts of each feed.
     """
 
     id: WorkerId
@@ -87,6 +90,7 @@ class FeedDependencies:
     on_empty: Callable[[Feed], None]
     on_isolation: Callable[[], None]
     is_told_to_stop: Callable[[], bool] = lambda: False
+    in_flight: list[AttemptsInFlight] = field(default_factory=list)
 
 
 class Feed:
@@ -103,6 +107,7 @@ class Feed:
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
+        worker.in_flight.append(self.in_flight)
         self._exhaustion = ExhaustionWatch(self.in_flight, worker.capacity)
         self._left = find_celery_queues(worker.options, registry)
         self.order = self._new_order(registry)
@@ -241,10 +246,10 @@ class Feed:
             context=context, discovers_queues=worker.options.queues is None, left=self._left
         )
         on_empty = partial(worker.on_empty, self) if worker.options.until_empty else None
-        fetcher, chores = self._new_fetcher(context), self._new_chores(context)
+        fetcher, chores = self._new_fetcher(context, finder), self._new_chores(context)
         return Claimer(context, fetcher, finder, chores, on_empty)
 
-    def _new_fetcher(self, context: ClaimContext) -> Fetcher:
+    def _new_fetcher(self, context: ClaimContext, finder: WorkFinder) -> Fetcher:
         walker = TenantWalker(
             order=self.order,
             worker_id=context.worker_id,
@@ -252,13 +257,21 @@ class Feed:
             default_weight=self._settings.default_quota_weight,
             random=context.random,
         )
+        bypass = Bypass(
+            context=context,
+            finder=finder,
+            pool_of=self._worker.routing.pool_of,
+            attempts=lambda: [one for feed in self._worker.in_flight for one in feed.all()],
+            is_serial=self._worker.options.concurrency == 1,
+        )
         return Fetcher(
             context=context,
             walker=walker,
+            bypass=bypass,
             chunks=self._chunks,
             admission=self.admission,
             caps=CapSlots(context, walker),
-            sleeper=Sleeper(context),
+            sleeper=Sleeper(context, bypass),
             measurements=self._measurements,
             start=self._start_jobs,
         )
@@ -297,8 +310,11 @@ class Feed:
         self.claimer.prefer(queue)
         return self._worker.capacity.free(queue)
 
-    def _start_jobs(self, jobs: list[ClaimedJob]) -> None:
+    def _start_jobs(self, jobs: list[ClaimedJob], is_spare: bool = False) -> None:
         attempts = self._attempts_of(jobs)
+        for attempt in attempts if is_spare else ():
+            if attempt.pool == THREADS:
+                attempt.pool = SPARE
         self._chunks.form(attempts)
         # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)

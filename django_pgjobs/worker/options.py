@@ -9,6 +9,7 @@ from typing import Final
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
+from .capacity import SPARE
 from .cpus import available_cpus
 from .extensions import find_extension
 from .pools.pool import pools_wanted
@@ -70,6 +71,11 @@ class WorkerOptions:
         ]
 
     @property
+    def spare_threads(self) -> int:
+        """The threads beyond ``concurrency``. A concurrency that was chosen is a maximum."""
+        return int(self.settings.fair_names and self.is_concurrency_default)
+
+    @property
     def sizes(self) -> dict[str, int]:
         """The concurrency of each pool."""
         return {
@@ -78,6 +84,7 @@ class WorkerOptions:
             PROCESSES: self.process_concurrency
             or self.settings.process_concurrency
             or available_cpus(follows_limit=self.settings.follow_cpu_limit),
+            **({SPARE: self.spare_threads} if self.spare_threads else {}),
         }
 
 
@@ -91,7 +98,7 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     if extension := find_extension(registry):
         options, per_child = extension.adapt(options), 1 + extension.connections_per_child
     users = {
-        THREADS: options.sizes[THREADS],
+        THREADS: options.sizes[THREADS] + options.spare_threads,
         PROCESSES: options.sizes[PROCESSES] * per_child,
         ASYNC: options.settings.async_threads,
     }

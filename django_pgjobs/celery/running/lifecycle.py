@@ -76,7 +76,9 @@ class CeleryExtension:
         if concurrency and not in_processes and options.is_concurrency_default:
             # A number that was meant for greenlets may be far too many threads.
             most = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
-            options = replace(options, concurrency=min(concurrency, most))
+            options = replace(
+                options, concurrency=min(concurrency, most), is_concurrency_default=False
+            )
         settings = replace(
             own,
             process_concurrency=own.process_concurrency or (concurrency if in_processes else None),

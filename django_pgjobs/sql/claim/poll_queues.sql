@@ -1,6 +1,6 @@
 -- poll_queues: tell an idle worker whether there is anything to claim or to stage.
 --
--- limit  int  at least 1
+-- limit  int  at least 1; null for all
 --
 -- Returns one row: up to `limit` `queues` with pending jobs, the `unpaused` ones among them, and `next_due` (the time
 -- until the first waiting job is due, which may be negative or null).

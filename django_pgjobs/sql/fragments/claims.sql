@@ -51,3 +51,11 @@ RETURNING job.@CLAIMED EXCLUDE (attempt, payload, meta),
 
 -- claimed_columns(): the columns of mark_running, in the order of ClaimedJob.
 claimed.@CLAIMED, claimed.refused_by, claimed.waited_ms, claimed.created_us
+
+-- is_pending_by_name(job, front, queue): whether a job is in jobs_active_names, at or behind a row of tenants_with_jobs.
+-- The bound on claim_order rules out the dead entries before that row without reading the table.
+(@job.status = 'pending') IS TRUE
+AND @job.epoch = @front.epoch
+AND @job.queue_name = @queue
+AND @job.tenant_id = @front.tenant_id
+AND @job.claim_order >= @front.claim_order

@@ -107,6 +107,13 @@ class WorkFinder:
             order.note_refilled(queue)
         return self.due_in() == 0 or not order.served.isdisjoint(unpaused)
 
+    def list_pending(self) -> list[str]:
+        """Return the worker's unpaused queues that have pending jobs, including new ones."""
+        queues, unpaused, _ = poll_queues(self.context.session.connection, limit=None)
+        if self.discovers_queues and self._discover(queues):
+            self.context.in_flight.wake_claimer()
+        return sorted(self.context.order.served.intersection(unpaused))
+
     def note_next_job(self, due_in: timedelta | None) -> None:
         """Set the timer for the first waiting job."""
         self._next_job_at = inf if due_in is None else monotonic() + due_in.total_seconds()

@@ -1,7 +1,8 @@
 """Claimer: the loop that claims jobs while the pools have room and sleeps while there are none.
 
 ``Claimer._step`` is the whole loop. Its parts are in fetcher.py (claim and start one batch),
-caps.py (refill the slots of capped tenants), idleness.py (sleep until woken) and chores.py.
+bypass.py (claim by name while saturated), caps.py (refill the slots of capped tenants),
+idleness.py (sleep until woken) and chores.py.
 """
 
 from __future__ import annotations
@@ -45,6 +46,7 @@ class Claimer(ServiceThread):
         )
         self._context = context
         self._fetcher, self._caps, self._sleeper = fetcher, fetcher.caps, fetcher.sleeper
+        self._bypass = fetcher.bypass
         self._chores = chores
         self._on_empty = on_empty
         self._shard = context.settings.database
@@ -76,12 +78,13 @@ class Claimer(ServiceThread):
         if self._is_still_idle():
             self._sleep()
             return
-        has_room = self._wait_for_room()
+        has_turn = self._wait_for_turn()
+        has_room = has_turn and self._has_room()
         if self._stopping.is_set():
             return
         # Read before the claim: if no handler is running, the claim sees all that they enqueued.
         had_none_in_flight = not self._context.in_flight
-        jobs = self._claim(has_room=has_room)
+        jobs = self._claim(has_turn=has_turn, has_room=has_room)
         until_empty = self._on_empty is not None
 
         if not has_room:
@@ -101,6 +104,7 @@ class Claimer(ServiceThread):
         """Poll if nothing has woken the worker. That is cheaper than a claim for each queue."""
         has_slept, self._has_slept = self._has_slept, False
         is_woken = self._sleeper.notified or self._context.order.woken or self._caps.needs_refill()
+        is_woken = is_woken or self._bypass.is_ready()
         if has_slept or is_woken:
             self._has_polled = False
         if not has_slept or is_woken or self._stopping.is_set() or self._on_empty:
@@ -138,28 +142,31 @@ class Claimer(ServiceThread):
             and not (self._caps.needs_refill() or self._on_empty)
         )
 
-    def _wait_for_room(self) -> bool:
+    def _wait_for_turn(self) -> bool:
         """Wait briefly for room in the pools and for this shard's turn. Return True on both."""
         timeout = FULL_AFTER if self._sleeper.is_marked else CHECK_PREFETCH_EVERY
         timeout = min(timeout, self._chores.exhaustion.due_in())
-        has_room = self._context.in_flight.wait_for(self._take_turn, timeout=timeout)
+        has_turn = self._bypass.wait_for(self._take_turn, timeout=timeout)
         self._sleeper.apply_notifications()
-        return has_room
+        return has_turn
 
     def _take_turn(self) -> bool:
-        return self._context.turns.take(self._shard, self._has_room)
+        return self._context.turns.take(self._shard, self._can_claim)
+
+    def _can_claim(self) -> bool:
+        return self._has_room() or self._bypass.is_ready()
 
     def _has_room(self) -> bool:
         return bool(self._context.capacity.with_room(self._context.order.served))
 
-    def _claim(self, *, has_room: bool) -> list[ClaimedJob]:
+    def _claim(self, *, has_turn: bool, has_room: bool) -> list[ClaimedJob]:
         """Claim if there is room. Even without room, hand over capped tenants' free slots."""
         order = self._context.order
         self._caps.before_claim()
-        jobs = self._fetcher.fetch() if has_room else []
-        if has_room:
+        jobs = self._fetcher.fetch(has_room=has_room) if has_turn else []
+        if has_turn:
             wants_more = bool(jobs) and not (order.is_empty or order.expected == set())
-            self._context.turns.end(self._shard, wants_more=wants_more)
+            self._context.turns.end(self._shard, wants_more=wants_more or not has_room)
         self._caps.after_claim(jobs)
         return jobs
 

@@ -10,6 +10,7 @@ from typing import Final
 from ...store.claim import ClaimedJob
 from ..finish.measurements import Measurements
 from .admission import Admission
+from .bypass import Bypass
 from .caps import CapSlots
 from .chunks import Chunks
 from .context import ClaimContext
@@ -22,34 +23,46 @@ _HEAD_START: Final = 0.001
 
 @dataclass(slots=True, kw_only=True)
 class Fetcher:
-    """Takes jobs from the database to the pools. ``start`` receives the admitted jobs."""
+    """Takes jobs from the database to the pools.
+
+    ``start`` receives the admitted jobs, and whether they are for the spare thread.
+    """
 
     context: ClaimContext
     walker: TenantWalker
+    bypass: Bypass
     chunks: Chunks
     admission: Admission
     caps: CapSlots
     sleeper: Sleeper
     measurements: Measurements
-    start: Callable[[list[ClaimedJob]], None]
+    start: Callable[[list[ClaimedJob], bool], None]
+    #: A gate has blocked all that the bypass just claimed. Thousands of such jobs may follow, so
+    #: the ordinary claim goes next.
+    _was_blocked: bool = False
 
-    def fetch(self) -> list[ClaimedJob]:
-        """Claim jobs from one queue and start them. Return all of them, including blocked ones."""
+    def fetch(self, *, has_room: bool) -> list[ClaimedJob]:
+        """Claim jobs from one queue and start them. Return all of them, including blocked ones.
+
+        Unless some queue ``has_room``, only the bypass can claim.
+        """
         session = self.context.session
         started_at = perf_counter()
-        jobs = self.walker.claim(
-            session.connection,
-            self.context.settings.claim_batch_size,
-            self.admission.room,
-            is_hurried=self.caps.needs_refill,
-        )
+        jobs: list[ClaimedJob] = []
+        is_spare = False
+        if not (has_room and self._was_blocked):
+            jobs, is_spare = self.bypass.claim(refills_cap=self.caps.needs_refill())
+        is_bypass, self._was_blocked = bool(jobs), False
+        if has_room and not is_bypass:
+            jobs = self._claim_in_order()
         seconds = perf_counter() - started_at
         if not jobs:
             return jobs
         queue = jobs[0].queue_name
         jobs += self.chunks.fill(session.connection, jobs)
-        admitted = self.admission.admit(session.connection, jobs)
-        self.start(admitted)
+        admitted = self.admission.admit(session.connection, jobs, is_bypass=is_bypass)
+        self.start(admitted, is_spare)
+        self._was_blocked = is_bypass and not admitted
         self.sleeper.note_work()
         self.caps.note_blocked(jobs, admitted)
         if len(admitted) < len(jobs):
@@ -62,3 +75,21 @@ class Fetcher:
         self.sleeper.withdraw_if_busy()
         self.measurements.note_claim(queue, admitted, seconds)
         return jobs
+
+    def _claim_in_order(self) -> list[ClaimedJob]:
+        context = self.context
+        jobs = self.walker.claim(
+            context.session.connection,
+            context.settings.claim_batch_size,
+            self.admission.room,
+            is_hurried=self.caps.needs_refill,
+        )
+        has_left_jobs = bool(jobs) and context.order.expected is None
+        self.bypass.note_claim(has_left_jobs=has_left_jobs or self._is_held_by_cap())
+        return jobs
+
+    def _is_held_by_cap(self) -> bool:
+        walks = self.walker.walks
+        active = (walks[queue] for queue in self.context.order.active & walks.keys())
+        is_busy = bool(self.context.in_flight)
+        return is_busy and any(walk.has_caps and not walk.is_drained for walk in active)

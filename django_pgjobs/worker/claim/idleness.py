@@ -22,6 +22,7 @@ from typing import Final
 
 from ...store.claim import list_queues, mark_idle, wake_idle_workers
 from ...store.connections.poolers import must_poll, report_pooler
+from .bypass import Bypass
 from .context import ClaimContext
 
 #: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
@@ -147,9 +148,10 @@ class IdleBackoff:
 class Sleeper(IdleBackoff):
     """Carries out the backoff for a claimer: writes the idle mark, and sleeps."""
 
-    def __init__(self, context: ClaimContext) -> None:
+    def __init__(self, context: ClaimContext, bypass: Bypass) -> None:
         super().__init__(context.settings.poll_interval, listens=context.settings.listen)
         self._context = context
+        self._bypass = bypass
         #: Queues that the listener's thread has received a notification for.
         self.notified: set[str] = set()
 
@@ -171,7 +173,7 @@ class Sleeper(IdleBackoff):
         full = order.served - free
 
         def has_new_slot() -> bool:
-            return bool(capacity.with_free_slots(full))
+            return bool(capacity.with_free_slots(full)) or self._bypass.is_ready()
 
         if self.is_marked_for(full):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
@@ -182,7 +184,7 @@ class Sleeper(IdleBackoff):
             self._mark(free)
         timeout = min(self.next_wait(free), *(timer() for timer in timers))
         on_sleep()
-        self._context.in_flight.wait_for(has_new_slot, timeout=timeout)
+        self._bypass.wait_for(has_new_slot, timeout=timeout)
 
     def withdraw_if_busy(self) -> None:
         """Withdraw the mark if the worker has been continuously busy."""

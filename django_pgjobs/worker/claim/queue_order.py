@@ -49,7 +49,7 @@ class QueueOrder:
         self.active = set(self._weights)
         self._listed_until = 0.0
         self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
-        self._is_strict = is_strict
+        self.is_strict = is_strict
         #: Whether the queue whose next job has the highest priority goes before all others.
         self.compares_priorities = False
         self._positions = dict.fromkeys(self._weights, 0.0)
@@ -91,13 +91,13 @@ class QueueOrder:
         """True if the next claim should start by listing the queues that have jobs."""
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
         is_preferred = self._preferred and not self._has_just_preferred
-        is_decided = (is_preferred or self.expected) and not self._is_strict
+        is_decided = (is_preferred or self.expected) and not self.is_strict
         return self.has_many and monotonic() >= self._listed_until and not is_decided
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
         # In strict order, skipping must not favor a later queue for longer than EMPTY_FOR.
-        return monotonic() < self._empty_until[queue] + (0.0 if self._is_strict else EMPTY_FOR)
+        return monotonic() < self._empty_until[queue] + (0.0 if self.is_strict else EMPTY_FOR)
 
     def candidates(self) -> list[str]:
         """Return the active queues in the order to try them. Recently empty ones come last."""
@@ -105,7 +105,7 @@ class QueueOrder:
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())
-        if self._is_strict:
+        if self.is_strict:
             return sorted(
                 self.active, key=lambda queue: (now < self._empty_until[queue], self._ranks[queue])
             )
@@ -122,6 +122,13 @@ class QueueOrder:
                 self._positions[queue],
                 self._ranks[queue],
             ),
+        )
+
+    def rank(self, queues: Iterable[str]) -> list[str]:
+        """Return the served ones of ``queues``, which are known to have jobs, by their turn."""
+        return sorted(
+            self.served.intersection(queues),
+            key=lambda one: (0.0 if self.is_strict else self._positions[one], self._ranks[one]),
         )
 
     def by_priority(self, queues: list[str], priorities: Mapping[str, int]) -> list[str]:
@@ -146,7 +153,7 @@ class QueueOrder:
 
     def trust_for(self, seconds: float) -> None:
         """Replace ``EMPTY_FOR``, except in strict order, where priority outranks throughput."""
-        if not self._is_strict:
+        if not self.is_strict:
             self._empty_for = seconds
 
     def note_empty(self, queue: str) -> None:

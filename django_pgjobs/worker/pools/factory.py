@@ -12,7 +12,7 @@ from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.execute import WorkerId
 from ..attempts import Attempt
-from ..capacity import Load
+from ..capacity import SPARE, Load
 from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain, sync_chain
@@ -48,12 +48,13 @@ class PoolDependencies:
 
 
 def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup:
-    """Build a pool for each of ``loads``, by pool name. Only the async pool is optional."""
+    """Build a pool for each of ``loads``, by pool name. The async and spare ones are optional."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
     stuck = StuckHandlers(unkillable, needs.on_stuck)
     pools: dict[str, Pool] = {}
-    pools[THREADS] = unkillable[THREADS] = thread_pool(loads[THREADS], needs, watch, stuck.abandon)
+    for name in loads.keys() & {THREADS, SPARE}:
+        pools[name] = unkillable[name] = thread_pool(loads[name], needs, watch, stuck.abandon)
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
     if ASYNC in loads:
         pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)

@@ -14,8 +14,10 @@ from time import monotonic, sleep
 from typing import Final, Protocol
 
 from ...definitions.attempts.timeouts import has_timed_out
+from ...definitions.pools import THREADS
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
+from ..capacity import SPARE
 from ..run.deadlines import explain_timeout
 from ..run.endings import stopped_at
 from ..run.ends import end
@@ -86,7 +88,9 @@ class StuckHandlers:
     def _check(self, pool: Unkillable) -> None:
         """Report a pool if more than half of it stays stuck."""
         deadline = monotonic() + _RETURN_WITHIN
-        while pool.stuck > pool.size // 2:
+        # One stuck handler is no more reason to restart in the spare thread than in another.
+        size = self.pools[THREADS].size if pool is self.pools.get(SPARE) else pool.size
+        while pool.stuck > size // 2:
             if monotonic() > deadline:
                 self.on_stuck()
                 return

@@ -16,7 +16,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 def warn_of_small_pools(options: WorkerOptions, registry: Registry) -> None:
     """Log a warning for each connection pool with fewer connections than handler threads."""
     # A child process has a connection pool of its own, and runs one job at a time.
-    threads = options.concurrency
+    threads = options.concurrency + options.spare_threads
     if ASYNC in pools_wanted(registry, options.pool):
         threads += options.settings.async_threads
     for alias, size in read_pool_sizes().items():

@@ -1,10 +1,14 @@
--- 0027_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0028_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
 DROP FUNCTION pgjobs_plan_complete_jobs_1295429f;
 
+DROP FUNCTION pgjobs_plan_list_fronts_41f3bf26;
+
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec;
+
+DROP FUNCTION pgjobs_plan_claim_jobs_by_name_29267ed5;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_5cb80d76;
 

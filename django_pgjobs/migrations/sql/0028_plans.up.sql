@@ -1,4 +1,4 @@
--- 0027_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0028_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
@@ -456,6 +456,92 @@ FULL JOIN (
 END
 $$;
 
+CREATE FUNCTION pgjobs_plan_claim_jobs_by_name_29267ed5(jsonb, text, text, interval)
+RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint)
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+BEGIN
+RETURN QUERY WITH clock AS MATERIALIZED (
+    SELECT now, (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
+    FROM (SELECT clock_timestamp() AS now) AS read
+),
+quotas AS MATERIALIZED (
+    SELECT pick.tenant_id, pick.names, pick.priority, least(pick.jobs, (SELECT room_under_cap(tenant_id) AS room FROM tenant_config WHERE tenant_id = pick.tenant_id AND max_concurrent_jobs IS NOT NULL)) AS jobs
+    FROM jsonb_to_recordset($1::jsonb) AS pick (tenant_id bigint, names text[], jobs integer, priority integer)
+),
+picked AS MATERIALIZED (
+    SELECT merged.ctid
+    FROM quotas
+    CROSS JOIN LATERAL (
+        SELECT urgent.ctid
+        FROM tenants_with_jobs($2::text, quotas.tenant_id - 1, 1) AS front
+        CROSS JOIN unnest(quotas.names) AS named (job_name)
+        CROSS JOIN LATERAL (
+            SELECT job.ctid, job.claim_order, job.id, job.priority
+            FROM jobs_active AS job
+            WHERE (job.status = 'pending') IS TRUE
+            AND job.epoch = front.epoch
+            AND job.queue_name = $2::text
+            AND job.tenant_id = front.tenant_id
+            AND job.claim_order >= front.claim_order
+                AND job.job_name = named.job_name
+                AND NOT (job.expires_at IS NOT NULL AND job.expires_at <= (SELECT now FROM clock) AND job.started_at IS NULL)
+            ORDER BY job.claim_order, job.id
+            LIMIT quotas.jobs
+            FOR NO KEY UPDATE SKIP LOCKED
+        ) AS urgent
+        WHERE front.tenant_id = quotas.tenant_id
+            AND (urgent.priority < quotas.priority) IS NOT TRUE
+        ORDER BY urgent.claim_order, urgent.id
+        LIMIT quotas.jobs
+    ) AS merged
+),
+claimed AS (
+    UPDATE jobs_active AS job
+    SET status = 'running',
+        epoch = (SELECT last_value FROM jobs_running_epoch),
+        attempt = (job.attempt + (NOT (job.max_attempts = 1))::integer),
+        claims = job.claims + 1,
+        locked_by = $3::text,
+        locked_at = (SELECT now FROM clock),
+        started_at = coalesce(job.started_at, (SELECT now FROM clock)),
+        lease_expires = (SELECT now FROM clock) + $4::interval,
+        fence_token = nextval('jobs_fence') << 16 | floor(random() * 65536)::bigint,
+        priority = job.priority
+    WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
+        AND job.locked_at IS NULL
+    RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order, job.fence_token, job.max_attempts, job.claims, job.payload_version, job.losses, job.group_key,
+        greatest(job.attempt, 1) AS attempt,
+        job.payload::text AS payload,
+        coalesce(
+            (
+                SELECT jsonb_object_agg(held.job_name, 'job-pause ' || pause.job_name)
+                FROM pgjobs_job_pauses AS pause
+                CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
+            ) ->> job.job_name,
+            (
+                SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
+                FROM breakers
+                CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
+                WHERE breakers.state <> 'closed'
+                    AND breakers.keyed_by IS NULL
+            ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END
+        ) AS refused_by,
+        CASE
+            WHEN job.meta IS NOT NULL
+            THEN job.meta || jsonb_build_object('enqueued_at', job.created_at, 'began_at', job.locked_at)
+        END::text AS meta,
+        greatest(
+            0,
+            (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
+        ) AS waited_ms,
+        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us
+)
+SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us
+FROM claimed;
+END
+$$;
+
 CREATE FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec(text, bigint, timestamptz, integer, text, interval)
 RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "served" bigint, "is_alone" boolean, "is_capped" boolean, "is_drained" boolean, "next_due" interval)
 LANGUAGE plpgsql AS $$
@@ -573,6 +659,80 @@ FULL JOIN (
         ) - clock_timestamp() END AS next_due
     FROM served, remainder
 ) AS seen ON false;
+END
+$$;
+
+CREATE FUNCTION pgjobs_plan_list_fronts_41f3bf26(integer, text[], bigint[], integer)
+RETURNS TABLE ("queue" text, "tenant_id" bigint, "job_name" text, "claim_order" bigint, "priority" smallint, "weight" double precision, "room" bigint)
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+BEGIN
+RETURN QUERY SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
+    asked.queue,
+    front.tenant_id,
+    named.job_name,
+    first.claim_order,
+    first.priority,
+    coalesce(config.weight, $1::integer) AS weight,
+    config.room
+FROM unnest($2::text[], $3::bigint[]) AS asked (queue, after_tenant)
+CROSS JOIN LATERAL tenants_with_jobs(asked.queue, asked.after_tenant, $4::integer) AS front
+LEFT JOIN LATERAL (
+    SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
+        CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
+            SELECT count(*) FROM jobs_active AS job WHERE job.status = 'running'
+                AND job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+                AND job.locked_at IS NOT NULL AND job.tenant_id = front.tenant_id
+        ) END AS room
+    FROM tenant_config
+    WHERE tenant_config.tenant_id = front.tenant_id
+    LIMIT 1
+) AS config ON true
+CROSS JOIN LATERAL (
+    WITH RECURSIVE names AS (
+        (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE (job.status = 'pending') IS TRUE
+            AND job.epoch = front.epoch
+            AND job.queue_name = asked.queue
+            AND job.tenant_id = front.tenant_id
+            AND job.claim_order >= front.claim_order
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        )
+        UNION ALL
+        SELECT next.job_name
+        FROM names
+        CROSS JOIN LATERAL (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE (job.status = 'pending') IS TRUE
+            AND job.epoch = front.epoch
+            AND job.queue_name = asked.queue
+            AND job.tenant_id = front.tenant_id
+            AND job.claim_order >= front.claim_order
+                AND job.job_name < names.job_name
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        ) AS next
+    )
+    SELECT names.job_name FROM names
+) AS named
+CROSS JOIN LATERAL (
+    SELECT job.claim_order, job.priority
+    FROM jobs_active AS job
+    WHERE (job.status = 'pending') IS TRUE
+    AND job.epoch = front.epoch
+    AND job.queue_name = asked.queue
+    AND job.tenant_id = front.tenant_id
+    AND job.claim_order >= front.claim_order
+        AND job.job_name = named.job_name
+        AND NOT (job.expires_at IS NOT NULL AND job.expires_at <= statement_timestamp() AND job.started_at IS NULL)
+    ORDER BY job.claim_order, job.id
+    LIMIT 1
+) AS first
+ORDER BY asked.queue, front.tenant_id, named.job_name, first.claim_order;
 END
 $$;
 

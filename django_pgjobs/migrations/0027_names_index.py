@@ -1,13 +1,15 @@
-"""Runs ``sql/0027_plans.up.sql``."""
+"""Runs ``sql/0027_names_index.up.sql``."""
 
 from __future__ import annotations
 
 from django.db import migrations
 
-from ._sql import RunNamedSQL
+from ._indexes import BuildIndex
 
 
 class Migration(migrations.Migration):
+    atomic = False
+
     dependencies = [("django_pgjobs", "0026_sealed_output")]
 
-    operations = [RunNamedSQL("0027_plans", state_operations=[])]
+    operations = [BuildIndex("0027_names_index", index="jobs_active_names")]

@@ -1,0 +1,42 @@
+"""A migration operation that adds an index to jobs_active while jobs keep running."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ._sql import RunNamedSQL, run_script
+
+#: A smaller table is indexed under a lock, which takes milliseconds. A concurrent build would wait
+#: for every open transaction in the database.
+SMALL_BYTES: Final = 2 * 2**20
+
+
+class BuildIndex(RunNamedSQL):
+    """Run a file whose only statement creates ``index``. The migration must not be atomic.
+
+    After an interruption, the next ``migrate`` keeps a finished index and replaces an invalid one.
+    """
+
+    def __init__(self, name: str, *, index: str) -> None:
+        super().__init__(name, state_operations=[])
+        self._index = index
+
+    def apply(self, connection: BaseDatabaseWrapper) -> None:
+        """Build the index, concurrently unless the table is small or a transaction is open."""
+        with connection.cursor() as cursor:
+            cursor.execute(
+                "SELECT pg_relation_size('jobs_active'), (SELECT indisvalid FROM pg_index "
+                "WHERE indrelid = 'jobs_active'::regclass AND indexrelid = to_regclass(%s))",
+                [self._index],
+            )
+            size, is_valid = cursor.fetchone()
+            if is_valid:
+                return
+            if is_valid is not None:
+                run_script(connection, self._backwards)
+            if size < SMALL_BYTES or not connection.get_autocommit():
+                run_script(connection, self._forwards)
+            else:
+                cursor.execute(self._forwards.replace("CREATE INDEX", "CREATE INDEX CONCURRENTLY"))

@@ -1,0 +1,63 @@
+-- list_fronts: find the first pending job of each job name, for some tenants of each of these queues.
+--
+-- queues          text[]
+-- after_tenants   bigint[]  for each queue, the tenant after which its walk starts
+-- walked          int       the maximum number of tenants to scan in each queue and epoch
+-- default_weight  int       of a tenant without a row in tenant_config
+--
+-- Returns `queue`, `tenant_id`, `job_name`, `claim_order` and `priority` of each such job, and its tenant's `weight`
+-- and `room` under its cap (null without a cap). Nothing is locked, so the claim checks the cap again.
+-- Index   jobs_active_claim, jobs_active_names, jobs_active_running
+SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
+    asked.queue,
+    front.tenant_id,
+    named.job_name,
+    first.claim_order,
+    first.priority,
+    coalesce(config.weight, %(default_weight)s::integer) AS weight,
+    config.room
+FROM unnest(%(queues)s::text[], %(after_tenants)s::bigint[]) AS asked (queue, after_tenant)
+CROSS JOIN LATERAL tenants_with_jobs(asked.queue, asked.after_tenant, %(walked)s::integer) AS front
+LEFT JOIN LATERAL (
+    SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
+        CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
+            SELECT count(*) FROM jobs_active AS job WHERE @is_running(job) AND job.tenant_id = front.tenant_id
+        ) END AS room
+    FROM tenant_config
+    WHERE tenant_config.tenant_id = front.tenant_id
+    LIMIT 1
+) AS config ON true
+-- Loose index scan, backward: a name's dead entries are at its start.
+CROSS JOIN LATERAL (
+    WITH RECURSIVE names AS (
+        (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE @is_pending_by_name(job, front, asked.queue)
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        )
+        UNION ALL
+        SELECT next.job_name
+        FROM names
+        CROSS JOIN LATERAL (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE @is_pending_by_name(job, front, asked.queue)
+                AND job.job_name < names.job_name
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        ) AS next
+    )
+    SELECT names.job_name FROM names
+) AS named
+CROSS JOIN LATERAL (
+    SELECT job.claim_order, job.priority
+    FROM jobs_active AS job
+    WHERE @is_pending_by_name(job, front, asked.queue)
+        AND job.job_name = named.job_name
+        AND NOT @has_expired(job, statement_timestamp())
+    ORDER BY job.claim_order, job.id
+    LIMIT 1
+) AS first
+ORDER BY asked.queue, front.tenant_id, named.job_name, first.claim_order

@@ -1,0 +1,69 @@
+"""The statements with which a saturated worker finds and claims jobs by name."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+from datetime import timedelta
+
+from .execute import Executor, WorkerId, fetch_rows
+from .job_rows import ClaimedJob
+
+
+@dataclass(frozen=True, slots=True)
+class Front:
+    """The first pending job of a queue, tenant and name.
+
+    ``weight`` is the tenant's, and so is the ``room`` under its cap, if it has one.
+    """
+
+    queue: str
+    tenant_id: int
+    job_name: str
+    claim_order: int
+    priority: int
+    weight: float
+    room: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Pick:
+    """What to claim for a tenant: up to ``jobs`` with these names, none below ``priority``."""
+
+    tenant_id: int
+    names: list[str]
+    jobs: int
+    priority: int | None = None
+
+
+def list_fronts(
+    connection: Executor, after_tenants: Mapping[str, int], *, walked: int, default_weight: int
+) -> list[Front]:
+    """Return the fronts of the queues in ``after_tenants``. See sql/claim/list_fronts.sql."""
+    params = {
+        "queues": list(after_tenants),
+        "after_tenants": list(after_tenants.values()),
+        "walked": walked,
+        "default_weight": default_weight,
+    }
+    return fetch_rows(connection, "claim/list_fronts", params, Front)
+
+
+def claim_jobs_by_name(
+    connection: Executor,
+    *,
+    queue: str,
+    picks: Iterable[Pick],
+    worker_id: WorkerId,
+    lease: timedelta,
+) -> list[ClaimedJob]:
+    """Start attempts on jobs of certain names. See sql/claim/claim_jobs_by_name.sql."""
+    params = {
+        "queue": queue,
+        "picks": json.dumps([asdict(pick) for pick in picks]),
+        "worker_id": worker_id,
+        "lease": lease,
+    }
+    jobs = fetch_rows(connection, "claim/claim_jobs_by_name", params, ClaimedJob)
+    return sorted(jobs, key=lambda job: (job.claim_order, job.id))

@@ -1,0 +1,411 @@
+"""One kind of job doesn't hold up the others: full pools, backfills and long jobs."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+from datetime import timedelta
+from random import Random
+
+import psycopg
+import pytest
+from django.db import connections
+
+from django_pgjobs import Limit
+from django_pgjobs.conf import get_settings
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.models import ActiveJob, QueueConfig, TenantConfig
+from django_pgjobs.sql import statement
+from django_pgjobs.store.finish import Success
+from django_pgjobs.store.maintenance import epochs
+from django_pgjobs.worker.claim import bypass, queue_order
+from django_pgjobs.worker.worker import Worker, WorkerOptions
+from tests.factories import pending_job, pending_jobs, server_now
+from tests.fix_database import url_of
+
+
+def noop(): ...
+
+
+def options_of(*, fair=True, prefetch=False, **options):
+    settings = replace(get_settings(), fair_names=fair, prefetch=prefetch)
+    usual = {"queues": None, "is_strict": False, "concurrency": 4, "process_concurrency": 1}
+    return WorkerOptions(async_concurrency=1, settings=settings, **usual | options)
+
+
+class SteppedWorker(Worker):
+    """Four threads and one process. The test runs the claimer and the clock, and ends the jobs."""
+
+    def __init__(self, *, has_processes=False, spare=False, **options):
+        registry = Registry()
+        jobs = {"backfill": {}, "mail": {}, "limited": {"limits": (Limit("one", at_a_time=1),)}}
+        if has_processes:
+            jobs["resize"] = {"pool": "processes"}
+        for name, declared in jobs.items():
+            registry.add(JobDefinition(name=name, function=noop, **declared))
+        options = options_of(is_concurrency_default=spare, **options)
+        super().__init__(options, registry, random=Random(1))
+        (self.feed,) = self._feeds
+        self.now = 1000.0
+        self.started = []
+
+    def _submit(self, attempts):
+        self.started += [attempt.job for attempt in attempts]
+
+    def times_out(self, condition, *, timeout):
+        if condition():
+            return False
+        self.now += timeout
+        return True
+
+    def claim(self, steps=4):
+        """Return the names of the jobs that start."""
+        before = len(self.started)
+        for _ in range(steps):
+            self.feed.claimer.take_step()
+        return [job.job_name for job in self.started[before:]]
+
+    def finish(self, name=None):
+        """End the oldest attempt, and return the names of the jobs that start then."""
+        attempt = next(a for a in self.feed.in_flight.all() if name in {None, a.job.job_name})
+        self.feed.finisher.submit(attempt, Success(*attempt.key, None))
+        self.feed.finisher.take_step()
+        self.now += 1
+        return self.claim(2)
+
+    def count(self, field="job_name"):
+        return Counter(getattr(attempt.job, field) for attempt in self.feed.in_flight.all())
+
+
+@pytest.fixture
+def new_worker(connection, monkeypatch):
+    """Return a function that makes a worker, and lets it claim what it can."""
+    with ExitStack() as stack:
+
+        def new_worker(**options):
+            worker = SteppedWorker(**options)
+            feed = worker.feed
+            monkeypatch.setattr(feed.in_flight, "wait_for", lambda holds, timeout: holds())
+            monkeypatch.setattr(feed.in_flight, "times_out", worker.times_out)
+            for module in (bypass, queue_order):
+                monkeypatch.setattr(module, "monotonic", lambda: worker.now)
+            stack.callback(feed.claimer._session.close)
+            stack.callback(feed.finisher._session.close)
+            worker.claim()
+            return worker
+
+        yield new_worker
+
+
+@pytest.fixture
+def held_vacuum(connection):
+    """Pin the horizon, and return a function that puts the backlog in a kept epoch."""
+
+    def keep_backlog():
+        epoch = epochs.move_epoch(connection)
+        floors = epochs.write_floors(connection, epoch=epoch)
+        epochs.use_floors(connection, generation=floors.generation)
+        assert epochs.raise_epoch_low(connection, epoch=epoch)
+
+    with psycopg.connect(url_of(connection)) as holder:
+        holder.execute("SELECT pg_current_xact_id()")
+        yield keep_backlog
+
+
+@pytest.fixture(params=["direct", "pgbouncer", "held_vacuum"])
+def age_backlog(request, connection):
+    """Run a test under each condition. It calls the result once its backlog is there."""
+    with pytest.MonkeyPatch.context() as patch:
+        if request.param == "pgbouncer":
+            address = psycopg.conninfo.conninfo_to_dict(request.getfixturevalue("pooled_url"))
+            connections["default"].ensure_connection()
+            patch.setitem(connections["default"].settings_dict, "PORT", address["port"])
+        is_held = request.param == "held_vacuum"
+        yield request.getfixturevalue("held_vacuum") if is_held else lambda: None
+
+
+def add(name, count=1, **fields):
+    return [job.id for job in pending_jobs(count, job_name=name, **fields)]
+
+
+def add_many(connection, name, count):
+    query = "SELECT pgjobs_enqueue(%s, '{}') FROM generate_series(1, %s)"
+    connection.execute(query, [name, count])
+
+
+@pytest.fixture
+def full_processes(new_worker):
+    """Return a function that makes a worker whose process pool has a backlog."""
+    add("resize", 3)
+    return lambda **options: new_worker(**{"has_processes": True, "fair": False} | options)
+
+
+def test_a_full_pool_leaves_the_others_working_and_none_hoards(age_backlog, full_processes):
+    worker = full_processes()
+    ids = add("mail") + add("backfill")
+    age_backlog()
+    ids += add("mail", 2) + add("backfill", 3)
+    worker.claim()
+
+    assert [job.id for job in worker.started[1:]] == ids[:4]
+    assert ActiveJob.objects.filter(claims__gt=0).count() == 5
+    assert worker.finish("resize") == ["resize"]
+    assert worker.finish("mail") == ["backfill"]
+
+
+def test_a_full_pool_does_not_hide_an_undeclared_queue(full_processes):
+    worker = full_processes()
+    add("mail", queue_name="urgent")
+
+    assert worker.claim() == ["mail"]
+
+
+def test_a_job_behind_a_backfill_gets_the_next_slot(age_backlog, new_worker):
+    add("backfill", 10)
+    age_backlog()
+    worker = new_worker()
+    add("mail")
+
+    assert worker.claim() == [], "An explicit concurrency is a maximum."
+    assert worker.finish() == ["mail"]
+
+
+def test_jobs_behind_long_ones_take_turns_in_the_spare_thread(age_backlog, new_worker):
+    add("backfill", 10)
+    age_backlog()
+    worker = new_worker(spare=True)
+    assert worker.count() == {"backfill": 4}
+    add("mail", 2)
+
+    assert worker.claim() == ["mail"]
+    assert worker.finish("mail") == ["mail"]
+    assert worker.finish("mail") == []
+
+
+def test_a_real_worker_runs_a_job_while_all_threads_are_taken(connection):
+    has_mailed, all_taken, registry = threading.Event(), threading.Barrier(5), Registry()
+
+    def backfill():
+        all_taken.wait(60)
+        has_mailed.wait(120)
+
+    def mail():
+        has_mailed.set()
+
+    registry.add(JobDefinition(name="backfill", function=backfill))
+    registry.add(JobDefinition(name="mail", function=mail))
+    add("backfill", 4)
+    worker = Worker(options_of(is_concurrency_default=True, prefetch=True), registry)
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(worker.run)
+        try:
+            all_taken.wait(60)
+            add("mail", queue_name="urgent")
+            assert has_mailed.wait(60)
+        finally:
+            has_mailed.set()
+            worker.stop()
+
+
+@pytest.mark.parametrize("options", [{"fair": False, "spare": True}, {"concurrency": 1}])
+def test_jobs_start_in_order_without_the_setting_or_with_one_thread(new_worker, options):
+    ids = add("backfill", 7) + add("mail")
+    worker = new_worker(**options)
+    for _ in ids:
+        worker.finish()
+
+    assert [job.id for job in worker.started] == ids
+
+
+def test_one_thread_keeps_the_order_across_pools(full_processes):
+    add("mail")
+
+    assert full_processes(concurrency=1).count() == {"resize": 1}
+
+
+def test_two_backlogs_share_the_slots_and_each_keeps_its_order(new_worker):
+    ids = {name: add(name, 12) for name in ("backfill", "mail")}
+    worker = new_worker()
+    for _ in range(8):
+        worker.finish("backfill")
+
+    assert worker.count() == {"backfill": 2, "mail": 2}
+    for name, expected in ids.items():
+        started = [job.id for job in worker.started if job.job_name == name]
+        assert started == expected[: len(started)]
+
+
+def test_many_names_do_not_starve_the_front_of_the_queue(new_worker):
+    add("backfill", 10)
+    for number in range(8):
+        add(f"other{number}")
+    worker = new_worker()
+
+    assert [worker.finish() for _ in range(8)].count(["backfill"]) == 4
+
+
+def test_no_job_overtakes_a_higher_priority(new_worker):
+    add("backfill", 10, priority=1)
+    add("mail")
+    worker = new_worker(spare=True)
+    worker.finish()
+
+    assert worker.count() == {"backfill": 4}
+
+
+def test_a_job_that_overtakes_brings_no_lower_priority_along(new_worker):
+    add("backfill", 10, priority=1)
+    add("mail", priority=1)
+    add("mail")
+    worker = new_worker()
+    worker.feed.in_flight.remove(worker.feed.in_flight.all())
+
+    assert worker.claim() == ["mail", "backfill", "backfill", "backfill"]
+
+
+@pytest.mark.parametrize(("queue", "started"), [("first", ["mail"]), ("last", [])])
+def test_the_spare_thread_follows_a_strict_order(new_worker, queue, started):
+    add("backfill", 6)
+    worker = new_worker(spare=True, is_strict=True, queues={"first": 1, "default": 1, "last": 1})
+    add("mail", queue_name=queue)
+
+    assert worker.claim() == started
+
+
+@pytest.mark.parametrize(("is_strict", "expected"), [(True, {0}), (False, {1, 2, 3})])
+def test_queues_keep_their_order_or_weights(full_processes, is_strict, expected):
+    worker = full_processes(is_strict=is_strict, queues={"default": 1, "a": 3, "b": 1})
+    add("mail", 14, queue_name="a")
+    worker.claim()
+    add("mail", 8, queue_name="b")
+    for _ in range(8):
+        worker.finish("mail")
+
+    assert [job.queue_name for job in worker.started].count("b") in expected
+
+
+def test_tenants_keep_their_shares(full_processes):
+    worker = full_processes()
+    for tenant, weight in {1: 10, 2: 30}.items():
+        TenantConfig.objects.create(tenant_id=tenant, quota_weight=weight)
+        add("mail", 12, tenant_id=tenant)
+    worker.claim()
+    for _ in range(8):
+        worker.finish("mail")
+
+    assert worker.count("tenant_id") == {0: 1, 1: 1, 2: 3}
+
+
+def test_searches_reach_every_tenant(full_processes):
+    worker = full_processes()
+    for tenant in range(bypass.MAX_TENANTS):
+        add("resize", tenant_id=tenant)
+    add("mail", tenant_id=1000)
+
+    assert worker.claim() == ["mail"]
+
+
+def test_a_cap_holds_beside_a_full_pool(full_processes):
+    TenantConfig.objects.create(tenant_id=0, max_concurrent_jobs=3)
+    add("mail", 5)
+    worker = full_processes()
+
+    assert worker.count() == {"resize": 1, "mail": 2}
+    assert worker.finish("mail") == ["mail"]
+
+
+def test_names_share_the_slots_under_a_cap(new_worker):
+    TenantConfig.objects.create(tenant_id=0, max_concurrent_jobs=2)
+    add("backfill", 6)
+    add("mail")
+    worker = new_worker(spare=True)
+
+    assert worker.count() == {"backfill": 2}
+    assert worker.finish() == ["mail"]
+
+
+def test_a_limit_holds_and_its_jobs_do_not_hold_up_others(full_processes):
+    worker = full_processes()
+    add("limited", 8)
+    add("mail")
+
+    assert worker.claim(8) == ["limited", "mail"]
+
+
+def test_no_job_overtakes_its_group(new_worker, declare):
+    add("backfill", 4)
+    for name in ("backfill", "mail"):
+        declare(name=name)(noop).using(group="one").enqueue()
+
+    assert new_worker(spare=True).count() == {"backfill": 4}
+    assert ActiveJob.objects.get(job_name="mail").status == "blocked"
+
+
+def test_paused_expired_and_locked_jobs_are_left(full_processes, connection):
+    worker = full_processes()
+    QueueConfig.objects.create(queue_name="paused", paused=True)
+    add("mail", queue_name="paused")
+    add("mail", expires_at=server_now() - timedelta(seconds=1))
+    locked = pending_job(job_name="mail", tenant_id=1)
+    free = add("mail", queue_name="other")
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [locked.id])
+        worker.claim()
+
+    assert [job.id for job in worker.started[1:]] == free
+
+
+def test_a_drained_worker_takes_nothing(full_processes):
+    worker = full_processes()
+    worker._set_draining(worker.feed, True)
+    add("mail")
+
+    assert worker.claim() == []
+
+
+def count_searches(worker):
+    query = (
+        "SELECT coalesce(sum(generic_plans + custom_plans), 0) FROM pg_prepared_statements "
+        "WHERE statement ~ 'pgjobs [l]ist_fronts'"
+    )
+    return worker.feed.claimer._session.connection.execute(query).fetchone()[0]
+
+
+def test_a_worker_searches_only_while_it_is_behind(new_worker):
+    add("backfill", 5)
+    worker = new_worker(spare=True)
+    for _ in range(5):
+        worker.finish()
+    searches = count_searches(worker)
+    for _ in range(5):
+        add("mail")
+        worker.now += 1
+        assert worker.claim() == ["mail"]
+        worker.finish()
+
+    assert count_searches(worker) == searches > 0
+
+
+def test_the_cost_does_not_grow_with_a_backlog_or_its_dead_rows(connection, held_vacuum):
+    add_many(connection, "backfill", 4000)
+    connection.execute("DELETE FROM jobs_active")
+    add_many(connection, "backfill", 4000)
+    add("mail")
+    held_vacuum()
+    params = {"queues": ["default"], "after_tenants": [-1], "walked": 100, "default_weight": 1}
+    params |= {"queue": "default", "worker_id": "a", "lease": timedelta(minutes=1)}
+    params["picks"] = '[{"tenant_id": 0, "names": ["mail", "backfill"], "jobs": 2}]'
+    for name in ("list_fronts", "claim_jobs_by_name"):
+        query = f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement(f'claim/{name}')}"
+        # The first run also reads the catalog.
+        for _ in range(2):
+            with connection.transaction(force_rollback=True):
+                connection.execute("SET LOCAL enable_seqscan = off; SET LOCAL jit = off")
+                plan = connection.execute(query, params).fetchone()[0][0]["Plan"]
+
+        assert plan["Actual Rows"] == 2
+        assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 100
