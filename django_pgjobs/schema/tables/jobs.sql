@@ -124,6 +124,12 @@ CREATE INDEX jobs_active_claim ON jobs_active
     (epoch, queue_name, tenant_id, claim_order, id)
     WHERE status = 'pending';
 
+-- The same jobs by name, for the bypass. The condition is spelled differently so that the planner can't use one of
+-- the two indexes for a statement that needs the other.
+CREATE INDEX jobs_active_names ON jobs_active
+    (epoch, queue_name, tenant_id, job_name, claim_order, id)
+    WHERE (status = 'pending') IS TRUE;
+
 -- Counts of what a tenant has running, and the reaper. lease_expires is left
 -- out on purpose: a renewal then updates no index.
 CREATE INDEX jobs_active_running ON jobs_active
