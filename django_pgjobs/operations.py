@@ -251,9 +251,14 @@ def purge(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Purge:
     return operations.purge(user, read_ids(jobs), reason=reason)
 
 
-def erase(person: Person, *, reason: str = "", user: Actor = None) -> Erasure:
-    """Erase a person's data from all jobs, and cancel the unfinished ones. Safe to repeat."""
-    return erasure.erase(user, person, reason=reason)
+def erase(
+    person: Person, *, reason: str = "", user: Actor = None, all_files: bool = False
+) -> Erasure:
+    """Erase a person's data from all jobs, and cancel the unfinished ones. Safe to repeat.
+
+    ``all_files`` also deletes the argument files that another copy of the database has written.
+    """
+    return erasure.erase(user, person, reason=reason, all_files=all_files)
 
 
 def count_matching(matching: Filter, *, user: Actor = None) -> int:
