@@ -14,6 +14,7 @@ from django.utils import timezone
 
 from django_pgjobs import operations
 from django_pgjobs.administration.bulk import work_on
+from django_pgjobs.conf import get_settings
 from django_pgjobs.models import BulkAct
 from django_pgjobs.monitoring import diagnose
 from tests.model.cases import agree
@@ -74,7 +75,9 @@ def act_through_function(action, matching, options, results):
 def _preview(action, matching, keywords, results):
     """Check what the admin's confirmation shows, and return the filter."""
     kind = operations.UnsuccessfulFilter if "status" in matching else operations.UnfinishedFilter
-    wanted = kind(**as_keywords(matching))
+    # REQUIRE_SELECTION refuses an empty filter. Older revisions have neither it nor ``all``.
+    is_all = matching.keys() <= {"status"} and getattr(get_settings(), "require_selection", False)
+    wanted = kind(**as_keywords(matching), **({"all": True} if is_all else {}))
     # Older revisions can't preview a particular action.
     if hasattr(operations.Preview, "affected"):
         preview = operations.preview_bulk_action(wanted, action=action, **keywords)
