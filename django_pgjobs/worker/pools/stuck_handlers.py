@@ -62,8 +62,8 @@ class StuckHandlers:
         if stack is None:
             return
         error = JobTimeout(
-            f"The handler {reason} and was abandoned. It may still be running. The traceback "
-            "shows the call that could not be interrupted."
+            f"The handler {reason} and was abandoned. The traceback shows where it was. It is "
+            "halted there, but a call that is blocked in C code may still be running."
         )
         if has_timed_out(attempt.running):
             explain_timeout(error, attempt.definition)
