@@ -12,9 +12,11 @@ from random import Random
 
 import psycopg
 import pytest
+from celery import Celery
 from django.db import connections
 
 from django_pgjobs import Limit
+from django_pgjobs.celery.running.lifecycle import CeleryExtension
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
@@ -22,7 +24,10 @@ from django_pgjobs.models import ActiveJob, QueueConfig, TenantConfig
 from django_pgjobs.sql import statement
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.maintenance import epochs
+from django_pgjobs.worker.capacity import SPARE
 from django_pgjobs.worker.claim import bypass, queue_order
+from django_pgjobs.worker.options import connections_needed
+from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests.factories import pending_job, pending_jobs, server_now
 from tests.fix_database import url_of
@@ -365,6 +370,31 @@ def test_a_drained_worker_takes_nothing(full_processes):
     add("mail")
 
     assert worker.claim() == []
+
+
+def test_the_spare_thread_counts_as_a_connection():
+    with_spare, without = (
+        connections_needed(options_of(is_concurrency_default=one), Registry(), maintains=False)
+        for one in (True, False)
+    )
+
+    assert with_spare == without + 1
+
+
+def test_a_concurrency_from_celery_is_a_maximum_too():
+    app = Celery(set_as_current=False, fixups=[])
+    app.conf.update(worker_pool="threads", worker_concurrency=3)
+
+    assert CeleryExtension(app).adapt(options_of(is_concurrency_default=True)).spare_threads == 0
+
+
+def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
+    worker = SteppedWorker(spare=True)
+    pools = worker._pools._pools
+    pools[SPARE]._abandoned.add(1)
+    StuckHandlers(pools, worker.stop)._check(pools[SPARE])
+
+    assert not worker.is_stopping
 
 
 def count_searches(worker):
