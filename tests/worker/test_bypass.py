@@ -399,8 +399,8 @@ def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
 
 def count_searches(worker):
     query = (
-        "SELECT coalesce(sum(generic_plans + custom_plans), 0) FROM pg_prepared_statements "
-        "WHERE statement ~ 'pgjobs [l]ist_fronts'"
+        "SELECT sum(generic_plans + custom_plans) FROM pg_prepared_statements "
+        "WHERE statement ~ 'pgjobs (list_fronts|poll_queues)'"
     )
     return worker.feed.claimer._session.connection.execute(query).fetchone()[0]
 
@@ -411,11 +411,11 @@ def test_a_worker_searches_only_while_it_is_behind(new_worker):
     for _ in range(5):
         worker.finish()
     searches = count_searches(worker)
-    for _ in range(5):
+    for _ in range(3):
         add("mail")
         worker.now += 1
-        assert worker.claim() == ["mail"]
-        worker.finish()
+        worker.feed.claimer.note_notified("default")
+        assert worker.claim(1) == ["mail"]
 
     assert count_searches(worker) == searches > 0
 
