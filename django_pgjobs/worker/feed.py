@@ -261,7 +261,7 @@ class Feed:
             context=context,
             finder=finder,
             pool_of=self._worker.routing.pool_of,
-            attempts=lambda: [one for feed in self._worker.in_flight for one in feed.all()],
+            attempts=lambda: (one for feed in self._worker.in_flight for one in feed.all()),
             is_serial=self._worker.options.concurrency == 1,
         )
         return Fetcher(

@@ -4,11 +4,11 @@
 
 DROP FUNCTION pgjobs_plan_complete_jobs_1295429f;
 
-DROP FUNCTION pgjobs_plan_list_fronts_41f3bf26;
+DROP FUNCTION pgjobs_plan_list_fronts_9ba3bcec;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec;
 
-DROP FUNCTION pgjobs_plan_claim_jobs_by_name_29267ed5;
+DROP FUNCTION pgjobs_plan_claim_jobs_by_name_284380fb;
 
 DROP FUNCTION pgjobs_plan_claim_jobs_5cb80d76;
 

@@ -456,7 +456,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_claim_jobs_by_name_29267ed5(jsonb, text, text, interval)
+CREATE FUNCTION pgjobs_plan_claim_jobs_by_name_284380fb(jsonb, text, text, interval)
 RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -467,12 +467,13 @@ RETURN QUERY WITH clock AS MATERIALIZED (
 ),
 quotas AS MATERIALIZED (
     SELECT pick.tenant_id, pick.names, pick.priority, least(pick.jobs, (SELECT room_under_cap(tenant_id) AS room FROM tenant_config WHERE tenant_id = pick.tenant_id AND max_concurrent_jobs IS NOT NULL)) AS jobs
-    FROM jsonb_to_recordset($1::jsonb) AS pick (tenant_id bigint, names text[], jobs integer, priority integer)
+    FROM unnest(ARRAY(SELECT jsonb_array_elements($1::jsonb))) AS given (pick)
+    CROSS JOIN LATERAL jsonb_to_record(given.pick) AS pick (tenant_id bigint, names text[], jobs integer, priority integer)
 ),
 picked AS MATERIALIZED (
     SELECT merged.ctid
     FROM quotas
-    CROSS JOIN LATERAL (
+    CROSS JOIN LATERAL unnest(ARRAY(
         SELECT urgent.ctid
         FROM tenants_with_jobs($2::text, quotas.tenant_id - 1, 1) AS front
         CROSS JOIN unnest(quotas.names) AS named (job_name)
@@ -494,7 +495,7 @@ picked AS MATERIALIZED (
             AND (urgent.priority < quotas.priority) IS NOT TRUE
         ORDER BY urgent.claim_order, urgent.id
         LIMIT quotas.jobs
-    ) AS merged
+    )) AS merged (ctid)
 ),
 claimed AS (
     UPDATE jobs_active AS job
@@ -662,7 +663,7 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_list_fronts_41f3bf26(integer, text[], bigint[], integer)
+CREATE FUNCTION pgjobs_plan_list_fronts_9ba3bcec(integer, text[], bigint[], integer)
 RETURNS TABLE ("queue" text, "tenant_id" bigint, "job_name" text, "claim_order" bigint, "priority" smallint, "weight" double precision, "room" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -676,7 +677,9 @@ RETURN QUERY SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
     coalesce(config.weight, $1::integer) AS weight,
     config.room
 FROM unnest($2::text[], $3::bigint[]) AS asked (queue, after_tenant)
-CROSS JOIN LATERAL tenants_with_jobs(asked.queue, asked.after_tenant, $4::integer) AS front
+CROSS JOIN LATERAL unnest(ARRAY(
+    SELECT (tenant_id, epoch, claim_order) FROM tenants_with_jobs(asked.queue, asked.after_tenant, $4::integer)
+)) AS front (tenant_id bigint, epoch bigint, claim_order bigint)
 LEFT JOIN LATERAL (
     SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
         CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
@@ -688,7 +691,7 @@ LEFT JOIN LATERAL (
     WHERE tenant_config.tenant_id = front.tenant_id
     LIMIT 1
 ) AS config ON true
-CROSS JOIN LATERAL (
+CROSS JOIN LATERAL unnest(ARRAY(
     WITH RECURSIVE names AS (
         (
             SELECT job.job_name
@@ -718,7 +721,7 @@ CROSS JOIN LATERAL (
         ) AS next
     )
     SELECT names.job_name FROM names
-) AS named
+)) AS named (job_name)
 CROSS JOIN LATERAL (
     SELECT job.claim_order, job.priority
     FROM jobs_active AS job

@@ -15,14 +15,16 @@
 WITH clock AS MATERIALIZED (
     @claim_clock(clock_timestamp())
 ),
+-- The arrays keep the estimated cost low enough that the plan isn't compiled.
 quotas AS MATERIALIZED (
     SELECT pick.tenant_id, pick.names, pick.priority, least(pick.jobs, (@tenant_room(pick.tenant_id))) AS jobs
-    FROM jsonb_to_recordset(%(picks)s::jsonb) AS pick (tenant_id bigint, names text[], jobs integer, priority integer)
+    FROM unnest(ARRAY(SELECT jsonb_array_elements(%(picks)s::jsonb))) AS given (pick)
+    CROSS JOIN LATERAL jsonb_to_record(given.pick) AS pick (tenant_id bigint, names text[], jobs integer, priority integer)
 ),
 picked AS MATERIALIZED (
     SELECT merged.ctid
     FROM quotas
-    CROSS JOIN LATERAL (
+    CROSS JOIN LATERAL unnest(ARRAY(
         SELECT urgent.ctid
         FROM tenants_with_jobs(%(queue)s::text, quotas.tenant_id - 1, 1) AS front
         CROSS JOIN unnest(quotas.names) AS named (job_name)
@@ -40,7 +42,7 @@ picked AS MATERIALIZED (
             AND (urgent.priority < quotas.priority) IS NOT TRUE
         ORDER BY urgent.claim_order, urgent.id
         LIMIT quotas.jobs
-    ) AS merged
+    )) AS merged (ctid)
 ),
 claimed AS (
     @mark_running((SELECT last_value FROM jobs_running_epoch))

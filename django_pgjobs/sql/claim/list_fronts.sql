@@ -17,7 +17,10 @@ SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
     coalesce(config.weight, %(default_weight)s::integer) AS weight,
     config.room
 FROM unnest(%(queues)s::text[], %(after_tenants)s::bigint[]) AS asked (queue, after_tenant)
-CROSS JOIN LATERAL tenants_with_jobs(asked.queue, asked.after_tenant, %(walked)s::integer) AS front
+-- The arrays keep the estimated cost low enough that the plan isn't compiled.
+CROSS JOIN LATERAL unnest(ARRAY(
+    SELECT (tenant_id, epoch, claim_order) FROM tenants_with_jobs(asked.queue, asked.after_tenant, %(walked)s::integer)
+)) AS front (tenant_id bigint, epoch bigint, claim_order bigint)
 LEFT JOIN LATERAL (
     SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
         CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
@@ -28,7 +31,7 @@ LEFT JOIN LATERAL (
     LIMIT 1
 ) AS config ON true
 -- Loose index scan, backward: a name's dead entries are at its start.
-CROSS JOIN LATERAL (
+CROSS JOIN LATERAL unnest(ARRAY(
     WITH RECURSIVE names AS (
         (
             SELECT job.job_name
@@ -50,7 +53,7 @@ CROSS JOIN LATERAL (
         ) AS next
     )
     SELECT names.job_name FROM names
-) AS named
+)) AS named (job_name)
 CROSS JOIN LATERAL (
     SELECT job.claim_order, job.priority
     FROM jobs_active AS job

@@ -13,9 +13,11 @@ See docs/internals/claiming.md.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import inf
+from random import Random
 from time import monotonic
 from typing import Final, NamedTuple
 
@@ -32,7 +34,7 @@ from .name_shares import NameShares
 SEARCH_EVERY: Final = 0.05
 
 #: A slow search is followed by a pause this many times as long, up to the poll interval.
-_PAUSE_FACTOR: Final = 10
+_PAUSE_FACTOR: Final = 20
 
 #: The most queues in one search, unless their order is strict, and the most tenants in each.
 MAX_QUEUES: Final = 16
@@ -49,7 +51,7 @@ class _Plan(NamedTuple):
     overtakes: bool = False
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(kw_only=True)
 class Bypass:
     """Finds and claims the jobs that wait behind those of other names. For the claimer's thread.
 
@@ -62,7 +64,7 @@ class Bypass:
     context: ClaimContext
     finder: WorkFinder
     pool_of: Callable[[str], str]
-    attempts: Callable[[], list[Attempt]]
+    attempts: Callable[[], Iterable[Attempt]]
     is_serial: bool
     _search_at: float = inf
     _queues: list[str] = field(default_factory=list)
@@ -118,6 +120,11 @@ class Bypass:
         self._fronts = {}
         return [], False
 
+    @cached_property
+    def _random(self) -> Random:
+        # The system's generator gives up the GIL for each number, which stalls a busy claimer.
+        return Random(self.context.random.random())  # noqa: S311
+
     def _start(self) -> None:
         has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
         if self._search_at == inf and has_choice and not self.is_serial:
@@ -138,7 +145,7 @@ class Bypass:
             return False
         self._queues = self.finder.list_pending()
         if len(self._queues) > MAX_QUEUES and not context.order.is_strict:
-            self._queues = context.random.sample(self._queues, MAX_QUEUES)
+            self._queues = self._random.sample(self._queues, MAX_QUEUES)
         self._advance()
         self._list()
         self._plan()
@@ -177,7 +184,7 @@ class Bypass:
     def _plan(self, *, ignores_caps: bool = False) -> _Plan | None:
         """Choose the next claim from the last list, and note what ``is_ready`` waits for."""
         capacity = self.context.capacity
-        pools = [*self.context.random.sample(list(self._fronts), len(self._fronts)), SPARE]
+        pools = [*self._random.sample(list(self._fronts), len(self._fronts)), SPARE]
         rooms = {pool: room for pool in pools if (room := capacity.room_in(pool))}
         waiting = {pool: self._waiting_for(pool, ignores_caps=ignores_caps) for pool in rooms}
         for_spare = waiting.pop(SPARE, None)
@@ -219,17 +226,20 @@ class Bypass:
             if one.pool == pool and one.job.queue_name == queue and one.takes_slot
         ]
         room = min(room, context.settings.claim_batch_size)
-        shares = NameShares(fronts, held, room, context.random)
+        shares = NameShares(fronts, held, room, self._random)
         overtakes = may_overtake and shares.has_starved_name
         if not (has_closed or overtakes):
             return None
         return _Plan(pool, queue, shares.divide(overtakes=overtakes), overtakes)
 
     def _plan_spare(self, queues: dict[str, list[Front]]) -> _Plan | None:
-        # One job for each name is enough to tell which are absent.
-        held = {one.job.job_name: one.job for one in self.attempts()}.values()
+        absent = {front.job_name for fronts in queues.values() for front in fronts}
+        for attempt in self.attempts():
+            absent.discard(attempt.job.job_name)
+            if not absent:
+                return None
         for queue, fronts in queues.items():
-            if picks := NameShares(fronts, held, 1, self.context.random).pick_absent():
+            if picks := NameShares(fronts, (), 1, self._random).pick_one(absent):
                 return _Plan(SPARE, queue, picks)
             if self.context.order.is_strict:
                 break

@@ -38,13 +38,12 @@ class NameShares:
             for tenant, quota in self._draw_quotas().items()
         ]
 
-    def pick_absent(self) -> list[Pick]:
-        """Pick one job of a name that has none in flight, for any tenant."""
-        present = set[str]().union(*self._held.values())
+    def pick_one(self, names: set[str]) -> list[Pick]:
+        """Pick one job with one of these names, for any tenant."""
         fronts = [front for tenant in self._fronts for front in self._contenders(tenant)]
-        if not (absent := [front for front in fronts if front.job_name not in present]):
+        if not (named := [front for front in fronts if front.job_name in names]):
             return []
-        (front,) = self._random.choices(absent, [one.weight for one in absent])
+        (front,) = self._random.choices(named, [one.weight for one in named])
         return [Pick(front.tenant_id, [front.job_name], 1, front.priority)]
 
     def _draw_quotas(self) -> Counter[int]:
