@@ -113,6 +113,8 @@ def test_a_timeout_that_is_no_longer_needed_holds_no_job():
 
     registry, watch = Registry(), DeadlineWatch()
     registry.add(JobDefinition(name="tests.job", function=handler, timeout=1000 * MOMENT))
+    # The first attempt starts the timer thread, which may inherit its context.
+    run_attempt(attempt_of(), registry, watch)
     attempt = attempt_of()
     context = weakref.ref(attempt.context)
     run_attempt(attempt, registry, watch)

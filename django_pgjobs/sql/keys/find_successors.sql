@@ -6,9 +6,13 @@
 -- Returns `id` of each superseded job, and its `successor_id`.
 -- Index   jobs_completed_pkey, jobs_active_pkey
 SELECT superseded.id, superseded.cause_id AS successor_id
-FROM jobs_completed AS superseded
-WHERE superseded.id = ANY (%(ids)s::bigint[])
-    AND superseded.completed_at = ANY (%(completed_at)s::timestamptz[])
-    AND superseded.end_reason = 'superseded'
+FROM unnest(%(ids)s::bigint[], %(completed_at)s::timestamptz[]) AS wanted (id, completed_at)
+CROSS JOIN LATERAL (
+    SELECT job.id, job.end_reason, job.cause_id
+    FROM jobs_completed AS job
+    WHERE job.id = wanted.id AND job.completed_at = wanted.completed_at
+    LIMIT 1
+) AS superseded
+WHERE superseded.end_reason = @SUPERSEDED_END
     AND superseded.cause_id IS NOT NULL
     AND (@is_unfinished(superseded.cause_id) OR EXISTS (SELECT FROM @finished_jobs(ARRAY[superseded.cause_id])))
