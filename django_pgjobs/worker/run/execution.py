@@ -161,10 +161,10 @@ class Execution(_Driver):
             try:
                 ready = self._prepare(definition, chunk)
                 if definition.atomic:
-                    call_handler = partial(self._result_of, definition, ready, deadline)
+                    call_handler = partial(self._call, definition, ready, deadline)
                     decide(first, run_atomically(first, call_handler))
                 elif ready:
-                    result = self._result_of(definition, ready, deadline)
+                    result = self._call(definition, ready, deadline)
             except BaseException as error:
                 # This includes SystemExit and CancelledError. They would kill the pool's thread,
                 # and the worker would keep renewing the job's lease forever.
@@ -185,30 +185,24 @@ class Execution(_Driver):
                 send(signals.job_started, definition, context=attempt.context)
         return ready
 
-    def _result_of(
-        self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None
-    ) -> Any:
+    def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
+        begin(ready)
+        context, chain = ready[0].context, self.chain
         try:
-            return self._call(definition, ready, deadline)
+            # An async handler's timeout is enforced by its event loop: see acall().
+            if not (deadline and (timeout := definition.effective_timeout)) or definition.is_async:
+                return call(definition, context) if chain is None else chain(context)
+            context._expires_at = monotonic() + timeout.total_seconds()
+            try:
+                with deadline:
+                    return call(definition, context) if chain is None else chain(context)
+            except JobTimeout:
+                context._is_cut_short = True
+                raise
         except SystemExit as error:
             if not is_success(ready, error):
                 raise
             return None
-
-    def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
-        begin(ready)
-        context, chain = ready[0].context, self.chain
-        timeout = definition.effective_timeout
-        # An async handler's timeout is enforced by its event loop: see acall().
-        if deadline is None or timeout is None or definition.is_async:
-            return call(definition, context) if chain is None else chain(context)
-        context._expires_at = monotonic() + timeout.total_seconds()
-        try:
-            with deadline:
-                return call(definition, context) if chain is None else chain(context)
-        except JobTimeout:
-            context._is_cut_short = True
-            raise
 
     def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         first = chunk[0]
