@@ -60,7 +60,7 @@ def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
-        CronSchedule.objects.filter(pk=schedule_id).update(enabled=False)
+        CronSchedule.objects.filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
         _record(actor, "pause schedule", schedule, reason)
     return True
 
