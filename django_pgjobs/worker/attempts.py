@@ -151,7 +151,9 @@ class Attempt:
         """Whether the handler has timed out or was told to stop."""
         if self.running._is_cut_short:
             return True
-        return all(one.context._stop_reason for one in self.together)
+        if not self.chunk:
+            return bool(self.context._stop_reason)
+        return all(one.context._stop_reason for one in self.chunk)
 
     @property
     def is_shielded(self) -> bool:
@@ -237,7 +239,8 @@ class AttemptsInFlight:
             ]
             # In this order: attempts that were set aside must not free their slots twice.
             self._free_capacity(gone)
-            self._aside.difference_update(attempt.job.fence_token for attempt in gone)
+            if self._aside:
+                self._aside.difference_update(attempt.job.fence_token for attempt in gone)
             self.note_below_caps({one.job.tenant_id for one in gone if one.job.is_capped})
             # A retry may be due before the claimer's next poll.
             self._is_woken |= any(isinstance(one.outcome, Ending) for one in gone)

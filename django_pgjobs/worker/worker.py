@@ -339,9 +339,9 @@ class Worker:
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()
         for pool in {attempt.pool for attempt in attempts}:
-            calls = [attempt.together for attempt in attempts if attempt.pool == pool]
-            size = sum(len(one.job.payload) for call in calls for one in call)
-            self._capacity.loads[pool].note_payloads(size // len(calls))
+            calls = [attempt for attempt in attempts if attempt.pool == pool]
+            sizes = [len(one.job.payload) for call in calls for one in call.together]
+            self._capacity.loads[pool].note_payloads(sum(sizes) // len(calls))
         self._pools.submit(attempts)
 
     def _interrupt(self, attempt: Attempt) -> None:

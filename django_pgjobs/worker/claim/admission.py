@@ -232,7 +232,8 @@ class Admission:
     ) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
         for job in jobs:
-            settle_attempts(job, self._registry.peek(job.job_name))
+            if job.meta:
+                settle_attempts(job, self._registry.peek(job.job_name))
         refuse_superseded(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}

@@ -99,7 +99,7 @@ class ReportThread(VitalThread):
 
     def wait_for_room(self, timeout: float) -> bool:
         """Return whether another handler may start, after up to ``timeout`` seconds."""
-        if self._has_room():
+        if not self._size or self._has_room():
             return True
         with self._changed:
             return self._changed.wait_for(self._has_room, timeout)
@@ -108,7 +108,8 @@ class ReportThread(VitalThread):
         """Report what was recorded of an attempt, if anything, and release it. Never waits."""
         # Its exception refers to the attempt, and would wait for the garbage collector.
         make, attempt.report = attempt.report, None
-        if make is None and stored and was_interrupted(attempt, stored):
+        is_unreported = make is None and isinstance(attempt.outcome, Ending)
+        if is_unreported and stored and was_interrupted(attempt, stored):
             # A pool that does its own reporting doesn't learn of this.
             make = _abridged_report(attempt)
         if make is None or stored is None:
@@ -167,10 +168,11 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
     """Estimate the bytes that running an attempt has left in memory."""
     if attempt.started_at is None:
         return 0
-    if isinstance(outcome, Ending) or FILE_MARK in attempt.job.payload:
+    if FILE_MARK in (payload := attempt.job.payload):
         return _LARGE
-    result = outcome.result if isinstance(outcome, Success) else None
-    return len(attempt.job.payload) + len(result or "")
+    if isinstance(outcome, Success):
+        return len(payload) + len(outcome.result or "")
+    return _LARGE if isinstance(outcome, Ending) else len(payload)
 
 
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:

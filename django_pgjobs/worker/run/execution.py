@@ -57,7 +57,7 @@ from .halts import end_calls
 from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
-from .other_threads import ConnectionCheck
+from .other_threads import note_job
 from .programs import kill_programs, track_programs, waits_ended
 from .reporting import asend, send, sentry_scope
 from .starts import begin, needing_start, record_starts
@@ -97,10 +97,6 @@ class _Driver:
             return None
         for attempt in chunk:
             attempt.definition, attempt.started_at = definition, perf_counter()
-        if definition.progress_extends_timeout and (timeout := definition.effective_timeout):
-            overtime = Overtime(timeout.total_seconds())
-            for attempt in chunk:
-                attempt.context._overtime = overtime
         return definition
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
@@ -142,8 +138,8 @@ class Execution(_Driver):
         chunk = first.together
         if (definition := self._take(chunk)) is None:
             return
+        timeout = _prepare_timeout(definition, chunk)
         refresh_connections()
-        timeout = definition.effective_timeout
         deadline = None if timeout is None else self._start_deadline(first, timeout)
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
         copy_context().run(self._run, definition, chunk, deadline)
@@ -242,6 +238,7 @@ class AsyncExecution(_Driver):
         chunk = first.together
         if (definition := self._take(chunk)) is None:
             return
+        _prepare_timeout(definition, chunk)
         with sentry_scope(definition, first):
             try:
                 ready = await self._prepare(definition, chunk)
@@ -292,6 +289,15 @@ class AsyncExecution(_Driver):
         await asend_signals(chunk)
         if chunk[0].is_cut_short:
             await end_calls(chunk[0].running)
+
+
+def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> timedelta | None:
+    """Return the call's timeout, and let progress extend it if the definition allows that."""
+    if (timeout := definition.effective_timeout) and definition.progress_extends_timeout:
+        overtime = Overtime(timeout.total_seconds())
+        for attempt in chunk:
+            attempt.context._overtime = overtime
+    return timeout
 
 
 def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
@@ -345,7 +351,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
 
 
 def _enter(first: Attempt) -> None:
-    ConnectionCheck.note_job()
+    note_job()
     set_running_job(first.context)
     # All jobs of a chunk have the same language: see claim/chunks.py.
     activate_language(first.job.meta)

@@ -27,7 +27,7 @@ from ...definitions.attempts.timeouts import has_timed_out, monotonic, uninterru
 from ...definitions.steps.branches import call_wrapper
 from ..watchdog import VitalThread, frames_of_thread, run_aside
 from .interrupts import Interrupt, deferred_raise
-from .origins import Origin
+from .origins import Origin, current_branch
 
 #: Seconds between looks at what an attempt is still running.
 _CHECK_EVERY: Final = 0.05
@@ -57,10 +57,15 @@ class Haltable:
 
     def __init__(self, job: JobContext) -> None:
         self.job = job
-        self.origin = Origin(job.id, job._fence_token)
+        self._branch = current_branch()
         self.thread_id = 0
         self.halted_at = 0.0
         self._frame: FrameType | None = None
+
+    @property
+    def origin(self) -> Origin:
+        """Where the code was started."""
+        return Origin(self.job.id, self.job._fence_token, self._branch, self.thread_id)
 
     @uninterruptible
     def __enter__(self) -> Self:

@@ -29,6 +29,9 @@ class Branch:
 
 _branch: Final = ContextVar[Branch | None]("pgjobs_branch", default=None)
 
+#: Returns the caller's branch, or None outside of a handler's tasks.
+current_branch: Final = _branch.get
+
 
 @dataclass(slots=True)
 class Origin:

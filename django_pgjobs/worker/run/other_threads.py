@@ -11,7 +11,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, ClassVar, Final
+from dataclasses import dataclass
+from typing import Any, Final
 
 from django.core.signals import request_started
 from django.db import Error
@@ -27,7 +28,19 @@ class _Thread(threading.local):
     serves_requests = False
 
 
+@dataclass(slots=True)
+class _Jobs:
+    # Not a class attribute: each write would discard the interpreter's caches for that class.
+    started: int = 0
+
+
 _thread: Final = _Thread()
+_jobs: Final = _Jobs()
+
+
+def note_job() -> None:
+    """Make every connection due for a check."""
+    _jobs.started += 1
 
 
 @receiver(request_started)
@@ -41,8 +54,6 @@ class ConnectionCheck:
     Args:
         is_slot: Returns whether the worker cleans the calling thread's connections itself.
     """
-
-    _jobs_started: ClassVar[int] = 0
 
     def __init__(self, wrapper: Any, is_slot: Callable[[], bool]) -> None:
         self._wrapper = wrapper
@@ -62,20 +73,15 @@ class ConnectionCheck:
         if isinstance(check := wrapper.close_if_health_check_failed, cls):
             check.reset()
 
-    @classmethod
-    def note_job(cls) -> None:
-        """Make every connection due for a check."""
-        cls._jobs_started += 1
-
     def reset(self) -> None:
         """Note that the connection has a new session."""
-        self._session, self._checked_after = self._wrapper.connection, self._jobs_started
+        self._session, self._checked_after = self._wrapper.connection, _jobs.started
         self._has_state = self._was_refused = False
 
     def __call__(self) -> None:
         """Close the connection if it is dead. Django then opens a new one."""
-        if self._checked_after != self._jobs_started and self._may_replace():
-            self._checked_after, wrapper = self._jobs_started, self._wrapper
+        if self._checked_after != _jobs.started and self._may_replace():
+            self._checked_after, wrapper = _jobs.started, self._wrapper
             if self._is_dead():
                 # First, or a connection pool would pass the session on.
                 with suppress(wrapper.Database.Error):
@@ -91,7 +97,7 @@ class ConnectionCheck:
             return execute(sql, *args)
         except Error as error:
             if is_unavailable(error):
-                self._was_refused, self._checked_after = True, self._jobs_started
+                self._was_refused, self._checked_after = True, _jobs.started
             raise
 
     def _may_replace(self) -> bool:
