@@ -33,6 +33,7 @@ from .jobs.obstacles import (
     find_lock,
     find_pause,
     find_unknown,
+    has_free_worker,
     take_snapshot,
 )
 from .jobs.redrives import advise_redrive, find_failed_parent
@@ -218,7 +219,7 @@ def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Conditi
     if not applies:
         return Condition(need, None, [])
     ahead = list(find_ahead(snapshot, job))
-    is_free = any(one.free_for(job.queue_name) for one in snapshot.workers_of(job.queue_name))
+    is_free = has_free_worker(snapshot, job.queue_name)
     return Condition(
         need, is_free and not ahead, [*ahead, explain_free_slots(snapshot, job, is_free)]
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from django_pgjobs.models import JobWorker
 from django_pgjobs.observability.jobs.obstacles import explain_free_slots, take_snapshot
 from tests import factories
 from tests.observability.test_diagnosis import add_worker, reasons
@@ -27,3 +28,9 @@ def test_a_limited_user_sees_no_job_of_another_tenant(waiting):
     snapshot = take_snapshot(waiting, shows_errors=False, is_limited=True)
 
     assert explain_free_slots(snapshot, waiting, False).endswith(": shop.export (1).")
+
+
+def test_jobs_that_were_claimed_since_the_last_heartbeat_count(waiting):
+    JobWorker.objects.update(running=0, slots={})
+
+    assert " shop.import (2), shop.export (1)." in " ".join(reasons(waiting))

@@ -257,6 +257,16 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     yield text % {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
 
 
+def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
+    """Return whether a worker had a free slot at its last heartbeat, and may still have one."""
+    if not (workers := [one for one in snapshot.workers_of(queue) if one.free_for(queue)]):
+        return False
+    full_at = sum(one.running + one.free_for(queue) for one in workers)
+    ids = [one.pk for one in workers]
+    counts = count_in_flight(snapshot.connection, ids, tenant_id=None, limit=full_at)
+    return sum(one.jobs for one in counts) < full_at
+
+
 def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) -> str:
     """Say whether the workers of a job's queue have a free slot, or else which jobs fill them."""
     if has_free_slot:
