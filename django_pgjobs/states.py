@@ -100,6 +100,9 @@ SUPERSEDED_BY = "Superseded by "
 #: The name of the hook that tells Celery of a task's end.
 SETTLE = "django_pgjobs.celery.settle"
 
+#: The hook's queue, which every worker serves.
+SETTLE_QUEUE = "pgjobs.celery"
+
 #: The jobs that deliver outbox events.
 EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
 

@@ -25,9 +25,6 @@ from ...store.gates.hooks import find_hook_jobs
 from .task_formats import read_message, walk
 from .texts import Texts
 
-#: The hook's queue, which every worker serves.
-SETTLE_QUEUE: Final = "pgjobs.celery"
-
 #: The reason with which an erasure cancels jobs.
 REASON: Final = "Data is erased."
 

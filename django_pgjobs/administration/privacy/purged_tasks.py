@@ -19,10 +19,10 @@ from ...models import ActiveJob, CompletedJob
 from ...producer.enqueueing import new_job
 from ...producer.inserting import insert_jobs
 from ...producer.options import EnqueueOptions
-from ...states import SETTLE, JobStatus
+from ...states import SETTLE, SETTLE_QUEUE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.hooks import find_hook_jobs
-from .erased_tasks import SETTLE_QUEUE, outline_of
+from .erased_tasks import outline_of
 
 
 class _Hook(JobDefinition):

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
 
-from ...administration.privacy.erased_tasks import SETTLE_QUEUE
 from ...definitions.registry import Registry
+from ...states import SETTLE_QUEUE
 from ...store.celery_tasks import is_task_next
 from ...store.execute import Executor
 from ..options import WorkerOptions
