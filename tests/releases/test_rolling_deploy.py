@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from collections import Counter
 from contextlib import ExitStack
@@ -16,6 +17,11 @@ from tests.releases.sites import TODAY
 pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
 
 KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", "undo")
+
+ROLLING = [one for one in RELEASES if one.rolling]
+
+#: Each takes a minute, so only ``make upgrades`` tries those between the first and the last two.
+DEPLOYED = ROLLING if "PGJOBS_ALL_RELEASES" in os.environ else [ROLLING[0], *ROLLING[-2:]]
 
 
 class Deployment:
@@ -49,7 +55,7 @@ class Deployment:
         assert [line for line in self.log.read_text().splitlines() if " ERROR " in line] == []
 
 
-@pytest.mark.parametrize("release", [one for one in RELEASES if one.rolling], ids=str)
+@pytest.mark.parametrize("release", DEPLOYED, ids=str)
 def test_an_upgrade_and_its_rollback_run_each_job_once(release, code_of, site, tmp_path):
     site.manage("migrate", code=code_of(release))
     site.connection.execute("CREATE TABLE payroll_runs (id bigserial, label text)")
