@@ -13,8 +13,8 @@ WHERE job_workers.worker_id = ANY (
             SELECT worker.worker_id
             FROM job_workers AS worker
             WHERE worker.heartbeat_at < clock_timestamp() - %(lost_after)s::interval
-                AND NOT (worker.is_stopping AND EXISTS (
-                    SELECT FROM jobs_active WHERE @is_running(jobs_active) AND jobs_active.locked_by = worker.worker_id
+                AND NOT (worker.is_stopping AND worker.worker_id = ANY (
+                    ARRAY(SELECT jobs_active.locked_by FROM jobs_active WHERE @is_running(jobs_active))
                 ))
             FOR UPDATE SKIP LOCKED
         )

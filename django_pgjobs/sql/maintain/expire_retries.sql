@@ -1,18 +1,23 @@
 -- expire_retries: cancel up to `limit` jobs whose retry has not started by their expires_at.
 --
--- limit  int  at least 1
+-- limit  int  from 1 to 1000
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_expiry
 WITH expired AS MATERIALIZED (
-    SELECT job.id
-    FROM jobs_active AS job
-    WHERE job.status <> 'running'
-        AND @is_late_retry(job, statement_timestamp())
-    ORDER BY job.expires_at
+    SELECT late.id
+    FROM (
+        SELECT job.id
+        FROM jobs_active AS job
+        WHERE job.status <> 'running'
+            AND @is_late_retry(job, statement_timestamp())
+        ORDER BY job.expires_at
+        -- With only a parameter, a generic plan expects a tenth of all rows, which would trigger JIT.
+        LIMIT 1000
+        FOR UPDATE SKIP LOCKED
+    ) AS late
     LIMIT %(limit)s::integer
-    FOR UPDATE SKIP LOCKED
 ),
 finished AS (
     DELETE FROM jobs_active
