@@ -115,7 +115,7 @@ def test_nothing_calls_the_functions_that_are_falsely_immutable():
         and re.search(r"\b(time_ago|end_of_job)\b", path.read_text(encoding="utf-8"))
     }
 
-    assert users <= {"management/role_script.py"}
+    assert users == {"schema/functions/end_of_job.sql", "schema/functions/time_ago.sql"}
 
 
 def test_a_timeout_is_recognized_behind_a_profilers_own_error(tables):
