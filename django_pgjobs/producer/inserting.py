@@ -130,9 +130,13 @@ def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[Enq
     else:
         written = enqueue_jobs(connection, jobs, [job.id for job in jobs] if has_ids else None)
         created = {one.position - 1: one.id for one in written}
-    taken = [index for index in range(len(jobs)) if index not in created]
+    # A job that this call wrote stands in for its duplicates, even if it has expired already.
+    keys = [job.identity or index for index, job in enumerate(jobs)]
+    own = {keys[index]: job_id for index, job_id in created.items()}
+    found = {index: own[key] for index, key in enumerate(keys) if key in own}
+    taken = [index for index in range(len(jobs)) if index not in found]
     holders = find_unfinished(connection, [jobs[index] for index in taken]) if taken else []
-    found = created | {taken[one.position - 1]: one.id for one in holders}
+    found |= {taken[one.position - 1]: one.id for one in holders}
     handles = {
         index: EnqueuedJob(job_id, jobs[index].job_name, created=index in created)
         for index, job_id in found.items()

@@ -142,10 +142,7 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     Raises:
         EnqueueError: a key is taken but its holder was never found, or a job has already started.
     """
-    keys: list[Hashable] = [
-        (job.tenant_id, job.job_name, job.idempotency_key) if job.idempotency_key else index
-        for index, job in enumerate(jobs)
-    ]
+    keys: list[Hashable] = [job.identity or index for index, job in enumerate(jobs)]
     merged: dict[Hashable, NewJob] = {}
     for key, job in zip(keys, jobs, strict=True):
         merged[key] = _merge(merged[key], job) if key in merged else job

@@ -106,6 +106,12 @@ class NewJob:
         return (policy := self.key_policy) is not None and (policy.postpones or policy.sets_expiry)
 
     @property
+    def identity(self) -> tuple[int, str, str] | None:
+        """What its duplicates have in common with it, or None if it has no key."""
+        key = self.idempotency_key
+        return (self.tenant_id, self.job_name, key) if key else None
+
+    @property
     def is_debounced(self) -> bool:
         """True if its definition has ``debounce``."""
         return self.key_policy is not None and self.key_policy.is_until_begun

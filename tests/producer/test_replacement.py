@@ -282,6 +282,13 @@ class TestWhatFollows:
 
         assert [run.arguments["text"] for run in run_jobs()] == ["new"]
 
+    def test_equal_jobs_in_one_call_are_one_job_even_if_it_expires_at_once(self, remind):
+        late = remind.using(expires=MINUTE / 60_000_000)
+
+        first, second = enqueue_many([late.prepare(7), late.prepare(7)])
+
+        assert (second.id, second.created) == (first.id, False)
+
     def test_the_group_follows_the_arguments(self, declare):
         @declare(unique_by="entry", group_by="account")
         def book(entry: int, account: str) -> None: ...
