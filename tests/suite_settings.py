@@ -6,6 +6,7 @@ They are the recommended ones, unless ``PGJOBS_SETTINGS=original`` asks for none
 from __future__ import annotations
 
 import os
+from dataclasses import asdict
 
 from tools.recommended import RECOMMENDED
 
@@ -17,3 +18,15 @@ ORIGINAL = {VARIABLE: "original"}
 
 def base_settings():
     return {"recommended": RECOMMENDED, "original": {}}[os.environ.get(VARIABLE, "recommended")]
+
+
+def switches():
+    """Return the value of every boolean setting, for the oracles whose rules depend on one."""
+    settings = base_settings()
+    if not settings:
+        return {}
+    # An older revision may lack the module.
+    from django_pgjobs.conf.values import PgJobsSettings
+
+    values = asdict(PgJobsSettings.from_mapping(settings))
+    return {name.upper(): value for name, value in values.items() if isinstance(value, bool)}

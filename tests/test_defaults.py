@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+from dataclasses import asdict
 from datetime import timedelta
 
 import pytest
@@ -13,6 +14,7 @@ from django.utils import translation
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.conf import PgJobsSettings, get_settings
+from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.retries import retry_duration
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -70,6 +72,43 @@ def test_a_default_changes_only_on_request_and_an_explicit_value_wins(
     assert read(RECOMMENDED) == read({name.upper(): recommended_value}) == recommended_value
     # An environment variable that isn't set.
     assert read(RECOMMENDED | {name.upper(): ""}) == recommended_value
+
+
+SINCE_0_7 = {
+    "DEFAULT_TIMEOUT": timedelta(hours=1),
+    "PROGRESS_EXTENDS_TIMEOUT": True,
+    "SHUTDOWN_TIMEOUT": timedelta(seconds=15),
+    "EXACT_OUTCOMES": True,
+    "RETRY_AFTER_EXPIRY": False,
+    "FULL_REPLACE": True,
+    "UNIQUE_NEXT_RUN": True,
+    "SQL_DECLARED_OPTIONS": True,
+    "SERVE_CELERY_QUEUES": False,
+    "ENCRYPT_RESULTS": True,
+    "INHERIT_TAGS": True,
+    "REQUIRE_SELECTION": True,
+    "FAIR_NAMES": True,
+}
+
+
+def changes(before, after):
+    old, new = (asdict(PgJobsSettings.from_mapping(one)) for one in (before, after))
+    return {key.upper(): new[key] for key in new.keys() - {"defaults"} if new[key] != old[key]}
+
+
+def test_a_version_adds_to_the_previous_one_and_each_addition_can_be_undone():
+    older, newer = {"DEFAULTS": "0.4"}, {"DEFAULTS": "0.7"}
+
+    assert changes(older, newer) == SINCE_0_7
+    assert changes(older, newer | changes(newer, older)) == {}
+
+
+def test_the_reference_lists_exactly_what_the_newest_version_changes():
+    page = (DOCS / "reference/settings.md").read_text()
+    table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]
+    keys = " ".join(row.split("|")[1] for row in table.splitlines()[2:])
+
+    assert set(re.findall("`(.+?)`", keys)) == set(changes({}, {"DEFAULTS": NEWEST}))
 
 
 @pytest.mark.parametrize("version", ["0.5", "latest", 0.4, True, {"MAX_ATTEMPTS": 3}])

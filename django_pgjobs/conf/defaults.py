@@ -10,17 +10,36 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ..parsing import short_repr
 
+_SINCE_0_4: Final[Mapping[str, Any]] = {
+    "default_max_attempts": 25,
+    "backoff_cap": timedelta(hours=1),
+    "inherit_tenant": True,
+    "keep_logs": "all",
+    "keep_language": "jobs",
+    "follow_cpu_limit": True,
+    "health_always_exits": False,
+}
+
+_SINCE_0_7: Final[Mapping[str, Any]] = {
+    "default_timeout": timedelta(hours=1),
+    "progress_extends_timeout": True,
+    "shutdown_timeout": timedelta(seconds=15),
+    "exact_outcomes": True,
+    "retry_after_expiry": False,
+    "full_replace": True,
+    "unique_next_run": True,
+    "sql_declared_options": True,
+    "serve_celery_queues": False,
+    "encrypt_results": True,
+    "inherit_tags": True,
+    "require_selection": True,
+    "fair_names": True,
+}
+
 #: A released entry never changes: better values go into a new one.
 _VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "0.4": {
-        "default_max_attempts": 25,
-        "backoff_cap": timedelta(hours=1),
-        "inherit_tenant": True,
-        "keep_logs": "all",
-        "keep_language": "jobs",
-        "follow_cpu_limit": True,
-        "health_always_exits": False,
-    },
+    "0.4": _SINCE_0_4,
+    "0.7": {**_SINCE_0_4, **_SINCE_0_7},
 }
 
 NEWEST: Final = list(_VERSIONS)[-1]

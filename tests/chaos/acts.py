@@ -19,7 +19,7 @@ from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
 from tests.fix_workers import PATIENCE, ROOT, Process
 from tests.own_server import make_synchronous
-from tests.suite_settings import base_settings
+from tests.suite_settings import switches
 
 #: How many jobs one operator action or lock storm affects.
 SOME = 5
@@ -235,7 +235,7 @@ class Chaos:
             may_finish = connection.execute(
                 "SELECT id, claims FROM jobs_active "
                 "WHERE %s AND cancel_requested AND job_name !~ 'transfer'",
-                [base_settings().get("EXACT_OUTCOMES", False)],
+                [switches().get("EXACT_OUTCOMES", False)],
             ).fetchall()
             claims = dict(may_finish)
             promised = [(job.id, generations[job.id], claims.get(job.id, 0)) for job in cancelled]

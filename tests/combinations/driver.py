@@ -22,7 +22,7 @@ from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
 from tests.fix_workers import PATIENCE, Processes
 from tests.reports.invariant import find_misreports, keep_ends
-from tests.suite_settings import base_settings
+from tests.suite_settings import switches
 
 CONCURRENT_SCENARIOS = 6
 
@@ -99,7 +99,7 @@ def main(numbers):
         "run",
         None,
         seed=seed,
-        settings=base_settings(),
+        settings=switches(),
         path=str(Path(django_pgjobs.__file__).parent),
     )
     call_command("migrate", verbosity=0)

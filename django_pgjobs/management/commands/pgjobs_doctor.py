@@ -34,8 +34,8 @@ FINDINGS: Final = 1
 NOT_EXAMINED: Final = 2
 
 _USE_NEWEST_DEFAULTS: Final = (
-    f'Add "DEFAULTS": "{NEWEST}" to PGJOBS for the recommended settings, such as retries that '
-    "last hours instead of seconds. The settings reference lists what it changes."
+    f'Set "DEFAULTS": "{NEWEST}" in PGJOBS for the recommended settings, such as a timeout for '
+    "every job. The settings reference lists what it changes, and what to check first."
 )
 
 
