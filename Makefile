@@ -142,8 +142,9 @@ old-bugs: $(READY) ## check that the generated suites still find the bugs of old
 ### Admin and alerts
 .PHONY: browser budgets mutants incidents
 
-browser: $(READY) ## look at every page in every view, with Django's theme and with django-unfold
-	for settings in tests.settings tests.browser.unfold_settings; do \
+browser: $(READY) ## look at every page in every view, with Django's theme, Unfold, Grappelli and Jazzmin
+	for settings in tests.settings tests.browser.unfold_settings tests.browser.grappelli_settings \
+	    tests.browser.jazzmin_settings; do \
 	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser --ds $$settings \
 	        -m "not process" $(PYTEST_OPTIONS) || exit; \
 	done
