@@ -227,6 +227,10 @@ class PgJobsSettings:
     #: Whether partitions older than ``HISTORY_RETENTION`` are detached for archiving instead of
     #: dropped. Erasure and key rotation don't reach a detached table.
     detach_partitions: bool = False
+    #: The backend that delivers queued email. With ``MAILERS``, the ``using`` option replaces it.
+    email_backend: str = "django.core.mail.backends.smtp.EmailBackend"
+    #: The queue for email. None uses ``DEFAULT_QUEUE``.
+    email_queue: str | None = None
     #: Addresses that get an email when a problem begins and when it ends.
     alert_emails: tuple[str, ...] = ()
     #: URL of a Slack-compatible webhook that gets the same alerts.
