@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from time import monotonic
@@ -30,6 +30,9 @@ MAX_IN_FLIGHT: Final = 2_000
 
 #: The bytes of arguments that a pool prefetches, if the next jobs are like the last ones.
 _PREFETCH_BYTES: Final = 16 * 2**20
+
+#: The most job names whose run times a pool remembers.
+_MAX_NAMES: Final = 10_000
 
 #: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
 #: than the interval at which a waiting claimer asks for its turn.
@@ -66,6 +69,42 @@ def prefetch_target(concurrency: int, seconds: float | None) -> int:
     return int(min(concurrency + ahead, max(MAX_IN_FLIGHT, concurrency)))
 
 
+class Forecast:
+    """The ``seconds`` of work that a pool has in flight, from the run times of each job name."""
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
+        self._in_flight = Counter[str]()
+        self._run_times = defaultdict[str, RunTime](RunTime)
+
+    def seconds_of(self, name: str) -> float:
+        """Return the work in one job. It is slow until a run of its name shows otherwise.
+
+        The result is capped, because even the longest job takes only one slot.
+        """
+        known = self._run_times.get(name)
+        seconds = known.seconds if known else None
+        return MAX_PREFETCH_WAIT if seconds is None else min(seconds, MAX_PREFETCH_WAIT)
+
+    def add(self, names: Iterable[str]) -> None:
+        """Count newly claimed jobs."""
+        self._in_flight.update(names)
+        self._update()
+
+    def remove(self, runs: Collection[tuple[str, float | None]]) -> None:
+        """Take the name and run time of each ended job. One that never started has no time."""
+        if len(self._run_times) > _MAX_NAMES:
+            self._run_times.clear()
+        for name, seconds in runs:
+            if seconds is not None:
+                self._run_times[name].note(seconds)
+        self._in_flight -= Counter([name for name, _ in runs])
+        self._update()
+
+    def _update(self) -> None:
+        self.seconds = sum(jobs * self.seconds_of(name) for name, jobs in self._in_flight.items())
+
+
 @dataclass(slots=True)
 class Load:
     """The load of one pool with ``size`` slots.
@@ -81,6 +120,7 @@ class Load:
     moved_at: float = 0.0
     prefetches: bool = True
     payload_bytes: int = 1
+    forecast: Forecast = field(default_factory=Forecast)
 
     def note_payloads(self, average: int) -> None:
         """Note the payload size of a claim. One claim of small jobs doesn't undo a large one."""
