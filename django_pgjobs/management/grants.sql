@@ -171,7 +171,7 @@ GRANT SELECT ON pgjobs_id_ranges TO :"reader";
 GRANT SELECT (job_name, job_names, paused_at, paused_by, paused_until) ON pgjobs_job_pauses TO :"reader";
 GRANT SELECT ON pgjobs_job_periods TO :"reader";
 GRANT SELECT (job_id, tenant_id, sent_at, is_new, position) ON pgjobs_messages TO :"reader";
-GRANT SELECT (job_id, tenant_id, claim, number, step, in_step, is_closed, is_cut, plain_length) ON pgjobs_output TO :"reader";
+GRANT SELECT (job_id, tenant_id, claim, number, step, in_step, is_closed, is_cut, plain_length, is_discard) ON pgjobs_output TO :"reader";
 GRANT SELECT (job_id, since, is_starving, expires_at) ON pgjobs_reservations TO :"reader";
 GRANT SELECT (job_id, tenant_id, started_at, finished_at, deadline, awaited_id, position, claim, timed_out, is_watched, kind, retries) ON pgjobs_steps TO :"reader";
 GRANT SELECT (queue_name, paused, paused_at, paused_by, paused_until, priority_aging, target) ON queue_config TO :"reader";

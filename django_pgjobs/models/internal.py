@@ -295,6 +295,7 @@ class OutputPiece(InternalModel):
     is_cut = models.BooleanField()
     text = VerbatimField()
     plain_length = models.IntegerField(null=True)
+    is_discard = models.BooleanField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_output"

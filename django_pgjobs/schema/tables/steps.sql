@@ -102,6 +102,8 @@ CREATE TABLE pgjobs_output (
     text       text    NOT NULL,
     -- The number of characters before encryption. Null if the text is not encrypted.
     plain_length integer,
+    -- The section's earlier rows were deleted here. Null in the rows of older releases.
+    is_discard boolean,
 
     CONSTRAINT pgjobs_output_pkey PRIMARY KEY (job_id, claim, number)
 );
