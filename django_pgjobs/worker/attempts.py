@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
 from contextvars import Context
 from dataclasses import dataclass, field
@@ -226,8 +226,9 @@ class AttemptsInFlight:
         with self._changed:
             for attempt in attempts:
                 self._attempts[attempt.job.fence_token] = attempt
-            for pool, jobs in _counts(attempts):
-                self._loads[pool].add(jobs)
+            for pool, calls in _calls_by_pool(attempts):
+                self._loads[pool].add(len(calls))
+                self._loads[pool].forecast.add([one.job.job_name for one in calls])
 
     def remove(self, attempts: Iterable[Attempt]) -> None:
         """Remove attempts whose outcome has been recorded or rejected."""
@@ -289,8 +290,9 @@ class AttemptsInFlight:
 
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
         counted = [one for one in attempts if one.job.fence_token not in self._aside]
-        for pool, jobs in _counts(counted):
-            self._loads[pool].remove(jobs)
+        for pool, calls in _calls_by_pool(counted):
+            self._loads[pool].remove(len(calls))
+            self._loads[pool].forecast.remove([(one.job.job_name, one.seconds) for one in calls])
         self._changed.notify_all()
 
     def all(self) -> list[Attempt]:
@@ -333,5 +335,9 @@ class AttemptsInFlight:
         return len(self._attempts)
 
 
-def _counts(attempts: Iterable[Attempt]) -> ItemsView[str, int]:
-    return Counter([one.pool for one in attempts if not one.chunk or one.takes_slot]).items()
+def _calls_by_pool(attempts: Iterable[Attempt]) -> ItemsView[str, list[Attempt]]:
+    calls = defaultdict[str, list[Attempt]](list)
+    for attempt in attempts:
+        if not attempt.chunk or attempt.takes_slot:
+            calls[attempt.pool].append(attempt)
+    return calls.items()
