@@ -25,7 +25,7 @@ from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
 from ..producer.wrappers import is_wrapped
 from ..shards import on_shard
-from . import libraries  # noqa: F401
+from . import commands, libraries  # noqa: F401
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
 

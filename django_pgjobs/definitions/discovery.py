@@ -30,7 +30,7 @@ from .registry import FailedImport, Registry
 logger: Final = logging.getLogger("django_pgjobs")
 
 _DECLARATION: Final = re.compile(rb"django_pgjobs|\bcron\s*=")
-_CRON: Final = re.compile(rb"\bcron\s*=")
+_CRON: Final = re.compile(rb"\bcron\s*=|\bdjango_pgjobs\.commands\b")
 
 #: The argument of a call of ``import_job_modules`` that is waiting for the last app.
 _postponed: Final[list[Iterable[str]]] = []

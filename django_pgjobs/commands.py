@@ -1,0 +1,165 @@
+"""Run Django management commands on a schedule, as cron would."""
+
+from __future__ import annotations
+
+import codecs
+import io
+import os
+import shlex
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cache
+from typing import Any, Final, TextIO
+
+from django.core.management import CommandError, call_command
+
+from . import Job, JobContext, job
+from .conf import get_settings
+from .exceptions import DuplicateJobName, InvalidHandler
+
+__all__ = ["schedule_command"]
+
+#: Characters kept from the start and from the end of the output. Both fit a job's limit.
+_HEAD: Final = 900_000
+_TAIL: Final = 20_000
+
+#: The standard streams of the command that is running in this thread, by their names in ``sys``.
+_streams: Final[ContextVar[dict[str, TextIO]]] = ContextVar("pgjobs_command_streams")
+
+
+def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job[[], None]:
+    """Declare a job that runs a management command on a schedule, and return the job.
+
+    What the command prints is the job's output. The job takes no arguments, so only the code
+    decides what runs.
+
+    Args:
+        command: what you would type after ``manage.py``, such as ``"send_digest --days 7"``.
+        *arguments: further arguments, which are converted to strings and not split.
+        **options: the options of ``@job``, including ``cron`` or ``every``. ``name`` defaults to
+            ``manage.COMMAND``, ``max_attempts`` to 1, and ``overlap`` to ``"skip"``. Unless you
+            allow overlaps, ``concurrency`` defaults to 1.
+
+    Raises:
+        InvalidHandler: the command line or an option is invalid.
+        InvalidSchedule: a schedule option is invalid, or another schedule has the same name.
+        DuplicateJobName: another job has the same name.
+    """
+    words = (*_split(command), *map(str, arguments))
+    name = options["name"] = options.get("name") or f"manage.{words[0]}"
+    options.setdefault("max_attempts", 1)
+    if options.get("overlap") != "allow" and "at_a_time" not in options:
+        # The overlap policy knows nothing of manual runs, or of the job's other schedules.
+        options.setdefault("concurrency", 1)
+    options.setdefault("overlap", "allow" if options.get("catch_up") == "catch_up" else "skip")
+    try:
+        return job(**options)(_make_handler(words))
+    except DuplicateJobName as error:
+        raise DuplicateJobName(
+            f"There is already a job named {name!r}. To schedule {words[0]} again, pass another "
+            "name to schedule_command(…, name=…)."
+        ) from error
+
+
+def _split(command: object) -> list[str]:
+    try:
+        words = shlex.split(command) if isinstance(command, str) else []
+    except ValueError as error:
+        raise InvalidHandler(f"Invalid command line {command!r}: {error}.") from None
+    if not words:
+        raise InvalidHandler(f"Expected a command such as 'clearsessions', not {command!r}.")
+    return words
+
+
+# Cached, because a module that is imported twice must declare the same function.
+@cache
+def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
+    def run_command(context: JobContext) -> None:
+        with _capture(context) as output:
+            try:
+                # Passing the streams lets the command's own threads use them too.
+                call_command(*words, stdout=output, stderr=output)
+            except CommandError as error:
+                if error.returncode:
+                    raise
+                print(error, file=output)
+            except SystemExit as error:
+                if (code := error.code) not in (None, 0):
+                    how = f"code {code:d}." if isinstance(code, int) else f"code 1: {code}"
+                    failure = CommandError(f"{words[0]} exited with {how}")
+                    # Errors are grouped by their frames.
+                    raise failure.with_traceback(error.__traceback__) from error
+                # The worker checks for a rollback. It also stops handlers with a bare SystemExit.
+                if get_settings().exact_outcomes or (context.is_stopping and code is None):
+                    raise
+
+    # For the system check.
+    vars(run_command)["pgjobs_command"] = words[0]
+    return run_command
+
+
+@contextmanager
+def _capture(context: JobContext) -> Iterator[TextIO]:
+    """Send what this thread prints to the job's output, and give it an empty standard input."""
+    buffer: Any = _OutputBuffer(context)
+    output = io.TextIOWrapper(buffer, "utf-8", "backslashreplace", write_through=True)
+    with open(os.devnull, encoding="utf-8") as nothing:
+        streams: dict[str, TextIO] = {"stdin": nothing, "stdout": output, "stderr": output}
+        for name in streams:
+            # Never undone, because another thread may be running a command too.
+            if not isinstance(stream := getattr(sys, name), _StreamProxy | None):
+                setattr(sys, name, _StreamProxy(name, stream))
+        token = _streams.set(streams)
+        try:
+            yield output
+        finally:
+            _streams.reset(token)
+            buffer.write_tail()
+
+
+class _StreamProxy:
+    """A standard stream that is redirected only where a command is running."""
+
+    def __init__(self, name: str, original: TextIO) -> None:
+        self._name, self._original = name, original
+
+    def __getattr__(self, attribute: str) -> Any:
+        return getattr(_streams.get({}).get(self._name, self._original), attribute)
+
+    def __iter__(self) -> Iterator[str]:
+        return self
+
+    def __next__(self) -> str:
+        return next(_streams.get({}).get(self._name, self._original))
+
+
+class _OutputBuffer(io.RawIOBase):
+    """Writes to a job's output. If that gets too long, it keeps the end, which has the verdict."""
+
+    def __init__(self, context: JobContext) -> None:
+        self._context = context
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+        self._size, self._tail = 0, ""
+
+    def writable(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        """Return the worker's standard output, for a subprocess."""
+        return 1
+
+    def write(self, data: Any) -> int:
+        text, room = self._decoder.decode(data), max(_HEAD - self._size, 0)
+        self._size += len(text)
+        # Even an empty write counts as progress.
+        self._context.write(text[:room])
+        self._tail = (self._tail + text[room:])[-_TAIL:]
+        return len(data)
+
+    def write_tail(self) -> None:
+        if (omitted := self._size - _HEAD - _TAIL) > 0:
+            self._context.write(f"\n… {omitted} characters …\n")
+        if self._tail:
+            self._context.write(self._tail)

@@ -1,0 +1,181 @@
+"""Management commands on a schedule."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from contextvars import Context
+
+import pytest
+from django.core.checks import run_checks
+from django.core.management import BaseCommand, CommandError, get_commands
+from django.db import transaction
+
+from django_pgjobs import JobContext
+from django_pgjobs.commands import schedule_command
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import (
+    DuplicateJobName,
+    InvalidHandler,
+    InvalidPayload,
+    InvalidSchedule,
+)
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import run_jobs
+
+pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("declare")]
+
+
+@pytest.fixture
+def nightly(monkeypatch):
+    """Return a function that schedules its argument as the body of a command."""
+
+    def schedule(body, line="", *arguments, **options):
+        class Command(BaseCommand):
+            def add_arguments(self, parser):
+                parser.add_argument("words", nargs="*")
+
+            def handle(self, *, words, **options):
+                self.words = words
+                body(self)
+
+        monkeypatch.setitem(get_commands(), "nightly", Command())
+        for name in ("stdin", "stdout", "stderr"):
+            monkeypatch.setattr(sys, name, getattr(sys, name))
+        return schedule_command(f"nightly {line}", *arguments, cron="@daily", **options)
+
+    return schedule
+
+
+def run(declared):
+    job = declared.enqueue()
+    run_jobs(raise_errors=False)
+    return job
+
+
+def fail(error):
+    raise error
+
+
+def test_the_output_has_what_the_command_prints_and_nothing_else(nightly):
+    def body(command):
+        print(command.words)
+        command.stderr.write("two")
+        print("three", file=sys.stderr)
+        for byte in "für\n".encode():
+            sys.stdout.buffer.write(bytes([byte]))
+        for call in ((print, "another job"), (command.stdout.write, "own thread")):
+            thread = threading.Thread(target=Context().run, args=call)
+            thread.start()
+            thread.join()
+
+    job = run(nightly(body, "a 'b c'", "d e", 7))
+
+    assert job.read_output().text == "['a', 'b c', 'd e', '7']\ntwo\nthree\nfür\nown thread\n"
+
+
+def test_a_huge_output_keeps_its_start_and_its_end(nightly):
+    output = run(nightly(lambda _: print("start", "x" * 3_000_000, "end"))).read_output()
+
+    assert (output.text[:5], output.text[-4:], output.is_cut) == ("start", "end\n", False)
+
+
+@pytest.mark.parametrize("is_exact", [False, True])
+@pytest.mark.parametrize(
+    ("body", "error"),
+    [
+        (lambda _: sys.exit(), ""),
+        (lambda _: sys.exit(0), ""),
+        (lambda _: fail(CommandError("nothing to do", returncode=0)), ""),
+        (lambda _: sys.exit(3), "code 3"),
+        (lambda _: sys.exit("no disk"), "no disk"),
+        (lambda _: fail(CommandError("no disk")), "no disk"),
+        (lambda _: input("Sure? "), "EOF"),
+    ],
+    ids=["exit", "zero", "error zero", "three", "message", "error", "prompt"],
+)
+def test_a_command_ends_as_under_cron(nightly, settings, is_exact, body, error):
+    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact, "DEFAULT_MAX_ATTEMPTS": 25}
+
+    job = run(nightly(body))
+
+    assert job.status == ("dead" if error else "completed")
+    assert error in (job.error or "")
+
+
+def test_an_exit_that_rolls_back_is_no_success(nightly, settings):
+    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+
+    assert run(nightly(transaction.atomic(lambda _: sys.exit(0)))).status == "dead"
+
+
+def test_the_interruption_by_a_stopping_worker_is_no_success(nightly):
+    handler = nightly(lambda _: fail(SystemExit)).definition.function
+    (stopping := threading.Event()).set()
+
+    with pytest.raises(SystemExit):
+        handler(JobContext(id=1, name="nightly", _stopping=stopping))
+
+
+def test_retries_can_be_asked_for(nightly):
+    assert run(nightly(lambda _: sys.exit(1), max_attempts=2)).status == "failed"
+
+
+def test_a_wrong_argument_is_named(nightly):
+    assert "--dyas" in run(nightly(print, "--dyas")).error
+
+
+def test_a_payload_cannot_choose_what_runs(nightly):
+    calls = []
+    declared = nightly(calls.append)
+    with pytest.raises(InvalidPayload):
+        declared.enqueue(words=["check"])
+    job = declared.enqueue()
+    ActiveJob.objects.update(payload={"words": ["check"]})
+
+    run_jobs(raise_errors=False)
+
+    assert (calls, job.read_output().text) == ([], "")
+
+
+def test_a_second_command_line_needs_a_name():
+    first = schedule_command("check auth", cron="@daily")
+    schedule_command("check auth", cron="@daily")
+    with pytest.raises(DuplicateJobName, match="name="):
+        schedule_command("check admin", cron="@daily")
+    with pytest.raises(InvalidSchedule, match="name="):
+        schedule_command("check auth", cron="@weekly")
+
+    assert schedule_command("check admin", cron="@daily", name="other").name != first.name
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({}, ("skip", 1)),
+        ({"overlap": "allow"}, ("allow", None)),
+        ({"catch_up": "catch_up"}, ("allow", 1)),
+    ],
+)
+def test_runs_overlap_only_on_request(options, expected):
+    declared = schedule_command("check", every="1h", **options)
+
+    (schedule,) = (one for one in registry.peek_schedules() if one.name == "manage.check")
+    assert (schedule.options.overlap, declared.definition.at_a_time) == expected
+
+
+@pytest.mark.parametrize("command", ["", "check 'open", None, ["check"]])
+def test_an_invalid_command_line_is_refused(command):
+    with pytest.raises(InvalidHandler):
+        schedule_command(command, cron="@daily")
+
+
+def test_the_check_finds_a_wrong_name_without_importing_commands(monkeypatch):
+    monkeypatch.setitem(get_commands(), "nightly", "not.importable")
+    schedule_command("nightly", cron="@daily")
+    schedule_command("nightyl", cron="@daily")
+
+    (error,) = (one for one in run_checks() if one.id == "pgjobs.E030")
+
+    assert "nightyl" in error.msg
+    assert "nightly" in error.hint
