@@ -15,7 +15,7 @@ from ..exceptions import InvalidHandler, InvalidPayload
 from ..parsing import convert_durations, make_plain, plain
 from ..store.enqueue import KeyPolicy
 from ..suggestions import suggest
-from .arguments.protection import encrypt_option, encrypt_problems
+from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
     check_function,
     check_signature,
@@ -108,6 +108,8 @@ class JobDefinition:
     pool: str | None = None
     encrypt: bool | str | Sequence[str] | None = None
     former_names: Sequence[str] = ()
+    redact: Sequence[str] = ()
+    large_payload: bool = False
     context_parameter: str | None = dataclasses.field(init=False)
     is_async: bool = dataclasses.field(init=False)
     signature: inspect.Signature = dataclasses.field(init=False)
@@ -141,11 +143,12 @@ class JobDefinition:
         object.__setattr__(self, "limits", limits_of(self.limits, self.at_a_time, self.name))
         object.__setattr__(self, "group_by", names_of(self.group_by))
         object.__setattr__(self, "encrypt", encrypt_option(self.encrypt))
+        object.__setattr__(self, "redact", names_of(self.redact))
         object.__setattr__(self, "key_policy", policy_of(self))
         if self.unique_by is not None or self.key_policy:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
         _reject(self, option_problems(self))
-        _reject(self, encrypt_problems(self, signature))
+        _reject(self, encrypt_problems(self, signature) + redact_problems(self, signature))
         object.__setattr__(self, "signature", signature)
         _reject(self, hook_argument_problems(self))
         object.__setattr__(self, "_defaults", self._key_defaults())

@@ -55,8 +55,11 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems += unique_problems(definition)
     problems += _hook_problems(definition)
     problems += _version_problems(definition.payload_version, definition.upcast)
-    if type(definition.atomic) is not bool:
-        problems.append(f"atomic must be True or False, not {short_repr(definition.atomic)}.")
+    problems += [
+        f"{flag} must be True or False, not {short_repr(getattr(definition, flag))}."
+        for flag in ("atomic", "large_payload")
+        if type(getattr(definition, flag)) is not bool
+    ]
     if definition.atomic and inspect.iscoroutinefunction(definition.function):
         problems.append(
             "atomic=True requires a synchronous handler, because Django has no async transactions."

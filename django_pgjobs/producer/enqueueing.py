@@ -68,7 +68,7 @@ def new_job(
         PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
-    if conf.payload_storage is None and not definition.is_foreign:
+    if conf.payload_storage is None and not (definition.is_foreign or definition.large_payload):
         payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
     else:
         payload = encode_payload(
@@ -111,7 +111,7 @@ def new_job(
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
-    if conf.payload_storage is not None:
+    if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offloaded(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
     # Of the stored payload, so that meta reveals nothing about an encrypted argument.

@@ -1,4 +1,4 @@
-"""The ``encrypt`` option: which of a job's arguments are encrypted."""
+"""The ``encrypt`` and ``redact`` options: which of a job's arguments are encrypted or hidden."""
 
 from __future__ import annotations
 
@@ -41,15 +41,27 @@ def encrypt_problems(job: JobDefinition, signature: inspect.Signature) -> list[s
         return []
     if not (isinstance(choice, tuple) and all(isinstance(name, str) for name in choice)):
         return [f"encrypt must be True, False or a list of argument names, not {choice!r}."]
-    takes_any = any(one.kind is one.VAR_KEYWORD for one in signature.parameters.values())
-    unknown = [name for name in choice if name not in signature.parameters and not takes_any]
-    if unknown:
-        return [f"encrypt lists {unknown[0]!r}, which is not a parameter of the handler."]
-    return [
+    return _name_problems("encrypt", choice, signature) or [
         f"encrypt lists {name!r}, which is also used in {_KEYS}."
         for name in choice
         if name in _names_in_keys(job)
     ]
+
+
+def redact_problems(job: JobDefinition, signature: inspect.Signature) -> list[str]:
+    """Validate the ``redact`` option."""
+    names: object = job.redact
+    if not (isinstance(names, tuple) and all(isinstance(name, str) for name in names)):
+        return [f"redact must be a list of argument names, not {names!r}."]
+    return _name_problems("redact", names, signature)
+
+
+def _name_problems(option: str, names: Iterable[str], signature: inspect.Signature) -> list[str]:
+    takes_any = any(one.kind is one.VAR_KEYWORD for one in signature.parameters.values())
+    unknown = [name for name in names if name not in signature.parameters and not takes_any]
+    if unknown:
+        return [f"{option} lists {unknown[0]!r}, which is not a parameter of the handler."]
+    return []
 
 
 def _names_in_keys(job: JobDefinition) -> set[str]:
