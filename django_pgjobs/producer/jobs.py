@@ -32,6 +32,7 @@ from .enqueueing import enqueue_all, enqueue_one, new_job
 from .former_names import aliases_of
 from .lookup import find_unique
 from .mistakes import sync_only
+from .next_runs import noting_async_caller
 from .options import EnqueueOptions, EnqueueValues, option_for
 from .routing import on_common_shard
 from .tenants import with_tenant_of
@@ -94,7 +95,8 @@ class JobRequest(Generic[P]):
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
-        return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
+        with noting_async_caller(self.definition):
+            return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
 
     @sync_only("afind")
     def find(self, /, **key: Any) -> EnqueuedJob | None:

@@ -6,7 +6,9 @@ The two share the key. The next run supersedes nothing, so the job keeps its ret
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from inspect import currentframe
 from traceback import walk_stack
@@ -30,6 +32,22 @@ from .former_names import aliases_of
 #: The modules that call signal receivers and commit hooks.
 _DISPATCHERS: Final = (Signal.__module__, BaseDatabaseWrapper.__module__)
 
+_awaited_in_hook: Final = ContextVar("pgjobs_awaited_in_hook", default=False)
+
+
+@contextmanager
+def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
+    """Note whether a hook awaits the enqueue, whose thread can't see the coroutine's stack."""
+    is_own = (caller := running_job()) is not None and caller.name in definition.names
+    if not (is_own and get_settings().unique_next_run and _is_side_effect(definition)):
+        yield
+        return
+    token = _awaited_in_hook.set(True)
+    try:
+        yield
+    finally:
+        _awaited_in_hook.reset(token)
+
 
 def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[str, Any]) -> bool:
     """Return whether a handler enqueues its own job for later, or with other arguments."""
@@ -40,7 +58,7 @@ def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[s
     is_later = job.scheduled_at > datetime.now(UTC) if job.scheduled_at else bool(job.delay)
     defaults = {name: one.default for name, one in definition.signature.parameters.items()}
     is_other_work = is_later or _differ(arguments, defaults | caller.arguments)
-    return is_other_work and not _is_side_effect(definition)
+    return is_other_work and not (_awaited_in_hook.get() or _is_side_effect(definition))
 
 
 def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) -> bool:

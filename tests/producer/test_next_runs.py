@@ -160,3 +160,19 @@ def test_an_async_handler_has_a_next_run(declare):
     run_jobs()
 
     assert ActiveJob.objects.get().pk != first.id
+
+
+def test_an_overridden_asave_does_not_loop(declare, monkeypatch):
+    @declare(unique_by=[])
+    async def sync(source: str) -> None:
+        await Group().asave()
+        await sync.using(delay=5).aenqueue("handler")
+
+    async def asave(self):
+        await sync.using(delay=5).aenqueue("asave")
+
+    monkeypatch.setattr(Group, "asave", asave)
+    sync.enqueue("view")
+    run_jobs()
+
+    assert ActiveJob.objects.get().payload == {"source": "handler"}
