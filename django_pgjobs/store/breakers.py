@@ -191,9 +191,11 @@ def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: i
     return fetch_values(connection, "finish/watch_breakers", params)
 
 
-def prune_breakers(connection: Executor, *, kept: timedelta, limit: int) -> int:
+def prune_breakers(
+    connection: Executor, *, kept: timedelta, retention: timedelta | None, limit: int
+) -> int:
     """Delete breaker keys that are no longer needed. See sql/breakers/prune_breakers.sql."""
-    params = {"kept": kept, "limit": limit}
+    params = {"kept": kept, "retention": retention, "limit": limit}
     return len(fetch_values(connection, "breakers/prune_breakers", params))
 
 

@@ -496,3 +496,17 @@ def test_keys_that_are_no_longer_needed_are_deleted(connection, breaker):
 
     kept = Breaker.objects.filter(keyed_by__isnull=False).order_by("name")
     assert [row.name for row in kept] == ["bank/failing", "bank/open", "bank/young"]
+
+
+def test_a_key_that_no_job_has_probed_is_deleted_with_the_history(connection, breaker, settings):
+    settings.PGJOBS = {"HISTORY_RETENTION": "7d"}
+    now = factories.server_now()
+    old, recent = now - timedelta(days=8), now - timedelta(days=6)
+    key_row("unused", state="half_open", changed_at=old, retry_at=old)
+    key_row("probed", state="half_open", changed_at=old, retry_at=recent)
+    key_row("opened manually", state="open", changed_at=old)
+
+    keep(connection)
+
+    kept = Breaker.objects.filter(keyed_by__isnull=False).order_by("name")
+    assert [row.name for row in kept] == ["bank/opened manually", "bank/probed"]

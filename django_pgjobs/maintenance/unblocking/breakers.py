@@ -10,6 +10,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ...conf import get_settings
 from ...definitions.gates.breakers import due_change
 from ...store.breakers import (
     BreakerChange,
@@ -51,7 +52,8 @@ class BreakerKeeper:
                 states[breaker.name] = changed[breaker.name] = change.state
         released = self._release(connection, states, batch_size)
         outcomes = prune_outcomes(connection, kept=_KEPT, limit=batch_size)
-        keys = prune_breakers(connection, kept=_KEPT, limit=batch_size)
+        retention = get_settings().history_retention
+        keys = prune_breakers(connection, kept=_KEPT, retention=retention, limit=batch_size)
         notes = dict(changed) | ({"released": sum(released)} if sum(released) else {})
         return Report(notes=notes or None, is_full=max(outcomes, keys, *released) >= batch_size)
 

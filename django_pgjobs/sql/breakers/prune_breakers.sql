@@ -1,7 +1,8 @@
 -- prune_breakers: delete up to `limit` per-key circuit breaker rows that are no longer needed.
 --
--- kept   interval  how long a closed key is kept after its last failure
--- limit  int       at least 1
+-- kept       interval  how long a closed key is kept after its last failure
+-- retention  interval  how long a half-open key waits for a job to probe with; null for no limit
+-- limit      int       at least 1
 --
 -- This also deletes the keys of a breaker that is no longer declared, which nothing would close, and the
 -- closed keys of a breaker whose settings have changed. Their next failure recreates them with the new ones.
@@ -15,6 +16,7 @@ WITH stale AS MATERIALIZED (
     WHERE breakers.keyed_by IS NOT NULL
         AND (
             declared.name IS NULL
+            OR (breakers.state = 'half_open' AND breakers.retry_at < statement_timestamp() - %(retention)s::interval)
             OR (
                 breakers.state = 'closed'
                 AND (
