@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
@@ -30,6 +31,8 @@ from ..worker.pools.pool import PoolGroup, Routing
 from ..worker.run.deadlines import DeadlineWatch
 from ..worker.worker import Worker
 from .pool import CeleryPool
+
+logger = logging.getLogger("django_pgjobs.worker")
 
 
 class _Routing(Routing):
@@ -83,6 +86,7 @@ class CeleryWorker(Worker):
         if receive is None:
             self.pool.receivers.pop(queue, None)
         else:
+            logger.info("serving queue: queue=%s worker=%s", queue, self.worker_id)
             self.pool.receivers[queue] = receive
             self._capacity.declare([(queue, PROCESSES)])
         queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers

@@ -115,3 +115,12 @@ def test_what_applies_to_celery_worker_comes_first(app):
 def test_a_name_that_is_no_app_is_an_error(name):
     with pytest.raises(CommandError):
         run("pgjobs_celery_report", app=name)
+
+
+@pytest.mark.parametrize(("url", "warns"), [("redis://127.0.0.1:1", True), ("pgjobs://", False)])
+def test_an_eager_setting_that_is_off_matters_only_before_the_switch(app, settings, url, warns):
+    add_task(app)
+    settings.CELERY_TASK_ALWAYS_EAGER = False
+    app.conf.broker_url = url
+
+    assert ("eager" in report()[1]) is warns

@@ -16,6 +16,7 @@ from ...exceptions import InvalidHandler
 from .. import internals
 from ..broker.options import EXCHANGES, PRIORITY_ADVICE, TransportOptions
 from ..broker.sending import MAX_ATTEMPTS
+from ..loading import uses_transport
 from ..running.definitions import definition_of, pool_of
 from . import traps
 
@@ -144,7 +145,8 @@ def compare_app(app: Any) -> Iterator[Difference]:
     if conf.worker_send_task_events or conf.task_send_sent_event:
         yield Difference("events")
     # While there is a broker, a setting that depends on its URL is still off.
-    if conf.task_always_eager or hasattr(settings, "CELERY_TASK_ALWAYS_EAGER"):
+    may_turn_eager = hasattr(settings, "CELERY_TASK_ALWAYS_EAGER") and not uses_transport(app)
+    if conf.task_always_eager or may_turn_eager:
         yield Difference("eager")
     yield from (Difference("broker_url", name) for name in traps.list_missing_urls(app))
     yield from (Difference("ignored", name) for name in traps.list_ignored_options(app))
