@@ -15,7 +15,7 @@ from functools import cache, wraps
 from typing import Any, Final, NoReturn
 
 from celery import Task, signals, states
-from celery.exceptions import Ignore, Reject, Retry
+from celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from django.db import Error, connections
 
 from ..conf import LONGEST_DURATION
@@ -54,6 +54,7 @@ class TaskRun:
         self.retry: tuple[Outgoing, str] | None = None
         self.replacement: Any = None
         self.error: BaseException | None = None
+        self.is_encrypted = context._has_encrypted
         self.is_requeued = False
         self.is_sent_again = False
         self.strands_chord = False
@@ -164,8 +165,31 @@ def hold_retry(outgoing: Outgoing) -> bool:
 
 
 @cache
-def hold_replacements() -> None:
-    """Do the same for ``self.replace()``, which also sends a task and then raises."""
+def patch_tasks() -> None:
+    """Wrap two methods of Celery's ``Task``. Outside a job, they behave as before."""
+    _hold_replacements()
+    _hide_retry_arguments()
+
+
+def _hide_retry_arguments() -> None:
+    """Keep encrypted arguments out of the error of the last retry, which is stored and logged."""
+    retry = Task.retry
+
+    @wraps(retry)
+    def hide(task: Any, /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return retry(task, *args, **kwargs)
+        except MaxRetriesExceededError as error:
+            run = current_run.get()
+            if run is not None and run.is_encrypted:
+                error.args = (f"Can't retry {task.name}[{task.request.id}]",)
+            raise
+
+    Task.retry = hide
+
+
+def _hold_replacements() -> None:
+    """Hold back ``self.replace()`` like a retry, because it also sends a task and then raises."""
     on_replace = Task.on_replace
 
     @wraps(on_replace)

@@ -16,7 +16,7 @@ from ..celery import internals
 from ..celery.bookkeeping import note_return
 from ..celery.connections import keep_connections
 from ..celery.running.definitions import definition_of
-from ..celery.runs import TaskRun, hold_replacements
+from ..celery.runs import TaskRun, patch_tasks
 from ..definitions.attempts.context import set_running_job
 from ..definitions.attempts.errors import MAX_TRACEBACK, storable
 from ..definitions.pools import PROCESSES
@@ -55,7 +55,7 @@ class Assignment(NamedTuple):
     def run_in_child(self, *args: Any) -> Report:
         """Run the task in a process of its own, which keeps a connection for our statements."""
         keep_connections()
-        hold_replacements()
+        patch_tasks()
         if self.is_encrypted:
             protect_process()
         return self.run(current_app, TaskRun.start, *args)
@@ -67,6 +67,7 @@ class Assignment(NamedTuple):
         """
         attempt = Attempt(self.job, context_of(self.job, self.worker_id, Event()), PROCESSES)
         run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
+        run.is_encrypted = self.is_encrypted
         result = None
         set_running_job(attempt.context)
         try:

@@ -27,7 +27,7 @@ from ...exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessD
 from ...store.gates.admission import DeclaredLimit
 from .. import internals
 from ..broker.sending import MAX_ATTEMPTS, TaskDefinition
-from ..runs import hold_replacements
+from ..runs import patch_tasks
 from .delivery import run_task
 from .settling import SETTLE_QUEUE, settle_purged, settle_task
 
@@ -69,7 +69,7 @@ def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
     names = [name for name in names if name == SETTLE or name in app.tasks]
     if not names:
         return
-    hold_replacements()
+    patch_tasks()
     hook = _settle_definition(app)
     if registry.peek(SETTLE) is None:
         _add_unless_taken(registry, hook)

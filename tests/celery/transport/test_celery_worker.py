@@ -244,6 +244,18 @@ def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
 
 
 @thorough
+def test_the_log_names_the_queues_and_no_encrypted_argument(settings, processes, start):
+    keys = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
+    settings.PGJOBS = {**settings.PGJOBS, **keys}
+    result = tasks.count_down.apply_async([987654322], retries=3, queue="mail")
+
+    worker = start("--concurrency=1", "--queues=mail", **keys)
+
+    assert "987654321" not in ended(result).error_message + worker.output()
+    assert "serving queue: queue=mail" in worker.output()
+
+
+@thorough
 def test_encrypted_messages_run_and_refused_ones_fail(settings, processes, start):
     keys = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
     settings.PGJOBS = {**settings.PGJOBS, **keys}

@@ -194,6 +194,18 @@ class TestRetries:
         assert result.state == "FAILURE"
 
     @pytest.mark.parametrize("encrypt", [False, True])
+    def test_the_last_retry_quotes_no_encrypted_arguments(self, settings, encrypt):
+        key = "k" * 43 + "="
+        settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypt, "ENCRYPTION_KEYS": [key]}
+        result = tasks.count_down.apply_async([987654322], retries=3)
+
+        (run,) = run_jobs(raise_errors=False)
+
+        assert run.job.error_class.endswith("MaxRetriesExceededError")
+        for text in (run.job.error_message, JobAttempt.objects.get().traceback, result.traceback):
+            assert ("987654321" in text) is not encrypt
+
+    @pytest.mark.parametrize("encrypt", [False, True])
     def test_a_retry_can_change_the_arguments(self, settings, encrypt):
         key = "k" * 43 + "="
         settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypt, "ENCRYPTION_KEYS": [key]}
