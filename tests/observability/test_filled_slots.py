@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 
 from django_pgjobs.models import JobWorker
 from django_pgjobs.observability.jobs.obstacles import explain_free_slots, take_snapshot
 from tests import factories
 from tests.observability.test_diagnosis import add_worker, reasons
+from tests.observability.test_stuck import problems_of
 
 
 @pytest.fixture
@@ -34,3 +37,23 @@ def test_jobs_that_were_claimed_since_the_last_heartbeat_count(waiting):
     JobWorker.objects.update(running=0, slots={})
 
     assert " shop.import (2), shop.export (1)." in " ".join(reasons(waiting))
+
+
+def test_the_pool_that_a_job_needs_is_named(waiting, declare):
+    @declare(pool="processes")
+    def resize() -> None: ...
+
+    assert "'processes'" in " ".join(reasons(factories.pending_job(job_name=resize.name)))
+
+
+def test_the_priority_of_a_job_behind_others_is_named(waiting):
+    assert "priority is -7" in " ".join(reasons(factories.pending_job(tenant_id=1, priority=-7)))
+
+
+def test_a_late_queue_may_just_need_a_longer_target(connection, waiting):
+    factories.running_job(worker="w")
+    factories.pending_job(scheduled_at=factories.server_now() - timedelta(hours=1))
+
+    (late,) = [one for one in problems_of(connection) if one.kind == "late_queue"]
+
+    assert "target" in late.detail

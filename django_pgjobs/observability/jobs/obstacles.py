@@ -15,6 +15,7 @@ from django.utils.translation import ngettext
 from ...administration.access.actors import shown
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.registry import registry
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ...store.execute import Executor
 from ...store.history import CLOCK_SKEW
@@ -254,7 +255,9 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     else:
         text = _("Job #%(job)d is behind %(jobs)s in queue '%(queue)s'.")
     jobs = count_jobs(snapshot.ahead)
-    yield text % {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
+    text %= {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
+    priority = _("Its priority is %(priority)d; a higher one moves it ahead.")
+    yield text if job.held_by else f"{text} {priority % {'priority': job.priority}}"
 
 
 def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
@@ -286,4 +289,9 @@ def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) 
     )
     names = ", ".join(f"{one.job_name} ({one.jobs})" for one in counts)
     jobs = _("Their jobs in flight include: %(names)s.") % {"names": names}
-    return f"{busy} {jobs}" if counts else busy
+    sentences = [busy, jobs] if counts else [busy]
+    definition = registry.peek(job.job_name)
+    if definition is not None and definition.pool and not definition.is_foreign:
+        text = _("Job #%(job)d needs a slot in the pool '%(pool)s'.")
+        sentences.append(text % {"job": job.pk, "pool": definition.pool})
+    return " ".join(sentences)

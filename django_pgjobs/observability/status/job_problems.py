@@ -180,6 +180,7 @@ def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
 
 def _late_queue(queue: QueueState, age: timedelta) -> Problem:
     full = _("All worker slots are busy (%(slots)s in total). Start more workers.")
+    full += " " + _("If this wait is expected, raise the queue's target.")
     free = _(
         "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
     )
