@@ -102,6 +102,12 @@ def check_values(values: PgJobsSettings) -> None:
     _check_retentions("job_retention", values.job_retention, values.history_retention)
     _check_strings(values)
     _check_combinations(values)
+    if (memory := values.process_max_memory_bytes) and memory < 2**20:
+        logger.warning(
+            "PGJOBS['PROCESS_MAX_MEMORY_BYTES'] is only %d bytes, so each job gets a new process. "
+            "Add a unit, as in '512 MB'.",
+            memory,
+        )
 
 
 def _invalid(name: str, expected: str, value: object) -> ImproperlyConfigured:
@@ -199,6 +205,8 @@ def check_alerts(values: PgJobsSettings) -> None:
     # Only warnings, because a site that has started with such a value must keep starting.
     if any("mailto:" in address.lower() for address in values.alert_emails):
         logger.warning("PGJOBS['ALERT_EMAILS'] takes plain addresses. Remove 'mailto:'.")
+    if any(re.search(r"@\S+\s+#", address) for address in values.alert_emails):
+        logger.warning("PGJOBS['ALERT_EMAILS'] takes plain addresses. Remove the # comment.")
     for key, url in (
         ("ALERT_WEBHOOK_URL", values.alert_webhook_url),
         ("ALERT_HEARTBEAT_URL", values.alert_heartbeat_url),

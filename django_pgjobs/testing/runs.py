@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from asyncio import CancelledError
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
@@ -37,6 +38,8 @@ _RUNS_PER_JOB: Final = 10
 #: The exceptions that ``raise_errors=False`` suppresses. A worker also records others as failures,
 #: such as KeyboardInterrupt and pytest's own outcomes, but those must end the test.
 _HANDLER_ERRORS: Final = (Exception, SystemExit, CancelledError)
+
+logger = logging.getLogger("django_pgjobs")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -171,6 +174,8 @@ def _check_options(crash_after: object, crash_after_step: object, max_jobs: obje
         raise ValueError(f"max_jobs must be a positive integer, not {max_jobs!r}.")
     if crash_after is not None and crash_after_step is not None:
         raise ValueError("Pass either crash_after or crash_after_step, not both.")
+    if crash_after not in (None, "claim", "handler"):
+        logger.warning("crash_after takes 'claim' or 'handler'. %r means 'claim'.", crash_after)
 
 
 def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 from django.db.models import TextChoices
@@ -13,6 +13,7 @@ from django_pgjobs.definitions.arguments.typed_text import read_argument
 from django_pgjobs.exceptions import InvalidSchedule
 from django_pgjobs.parsing import ParseError
 from django_pgjobs.parsing.durations import find_capital_m
+from django_pgjobs.worker.claim.queue_order import parse_queues
 
 
 class Speed(TextChoices):
@@ -52,6 +53,7 @@ def test_the_error_for_a_label_names_its_value():
     ("key", "value"),
     [
         ("ALERT_EMAILS", "mailto:a@example.com"),
+        ("ALERT_EMAILS", "a@example.com # ops"),
         ("ALERT_WEBHOOK_URL", "https://example.com/a,https://example.com/b"),
     ],
 )
@@ -61,3 +63,34 @@ def test_an_alert_target_that_cannot_work_gets_a_warning(settings, caplog, key, 
     get_settings()
 
     assert key in caplog.text
+
+
+@pytest.mark.parametrize("address", ["Team #1 <a@example.com>", "a#b@example.com (ops #1)"])
+def test_a_number_sign_is_not_always_a_comment(settings, caplog, address):
+    settings.PGJOBS = {"ALERT_EMAILS": [address]}
+
+    get_settings()
+
+    assert not caplog.text
+
+
+@pytest.mark.parametrize(("limit", "warns"), [("512", True), ("512 MB", False)])
+def test_a_memory_limit_without_its_unit_gets_a_warning(settings, caplog, limit, warns):
+    settings.PGJOBS = {"PROCESS_MAX_MEMORY_BYTES": limit}
+
+    get_settings()
+
+    assert ("PROCESS_MAX_MEMORY_BYTES" in caplog.text) is warns
+
+
+@pytest.mark.parametrize("microsecond", [0, 1234])
+def test_a_start_that_was_read_from_the_clock_gets_a_warning(declare, caplog, microsecond):
+    @declare(every="2w", start_at=datetime(2027, 1, 4, 9, 0, 0, microsecond, UTC))
+    def digest() -> None: ...
+
+    assert ("start_at" in caplog.text) is bool(microsecond)
+
+
+def test_the_error_for_a_wildcard_says_how_to_serve_all_queues():
+    with pytest.raises(ValueError, match="omit --queues"):
+        parse_queues("*")

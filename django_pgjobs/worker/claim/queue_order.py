@@ -233,7 +233,8 @@ def parse_queues(text: str) -> dict[str, int]:
     for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
         name, equals, weight = part.partition("=")
         for problem in queue_problems(name):
-            raise ValueError(problem)
+            advice = " To serve all queues, omit --queues." if "*" in name else ""
+            raise ValueError(problem + advice)
         if name in weights:
             raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
         if equals and not (
