@@ -122,6 +122,8 @@ def job(
     keep_logs: str | None = None,
     pool: str | None = None,
     encrypt: bool | str | Iterable[str] | None = None,
+    redact: str | Iterable[str] = (),
+    large_payload: bool = False,
     cron: str = ...,
     every: timedelta | float | str | None = None,
     start_at: datetime | str | None = None,
@@ -184,6 +186,9 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         pool: where a worker runs it: ``"threads"``, ``"async"`` or ``"processes"``.
         encrypt: True, or the names of the arguments to encrypt at rest. Defaults to
             ``PGJOBS["ENCRYPT"]``.
+        redact: the names of arguments that the admin and ``pgjobs_show`` don't display.
+        large_payload: accept arguments up to ``PGJOBS["MAX_STORED_PAYLOAD_BYTES"]`` at an enqueue,
+            and keep them in the job's row.
         cron: run it on a schedule, such as ``"0 6 * * *"``.
         every: run it at this interval instead. The options below require ``cron`` or ``every``.
         start_at: the first run of ``every``. Without it, runs are counted from January 1, 1970.
