@@ -54,7 +54,7 @@ class TaskRun:
         self.retry: tuple[Outgoing, str] | None = None
         self.replacement: Any = None
         self.error: BaseException | None = None
-        self.is_encrypted = context._has_encrypted
+        self.is_encrypted = context._has_encrypted  # noqa: SLF001
         self.is_requeued = False
         self.is_sent_again = False
         self.strands_chord = False

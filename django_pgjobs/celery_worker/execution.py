@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import timedelta
 from functools import cache
 from threading import Event
 from typing import Any, Final, NamedTuple
@@ -26,7 +27,11 @@ from ..store.claim import ClaimedJob
 from ..store.execute import WorkerId
 from ..store.finish import AttemptOutcome, Success
 from ..worker.attempts import Attempt, context_of
-from ..worker.run.endings import classify
+from ..worker.process_hooks import prepare_process
+from ..worker.run.endings import classify, released
+
+#: The delay of a task whose process has a startup hook that failed.
+_UNPREPARED_DELAY: Final = timedelta(seconds=10)
 
 _definition_of: Final = cache(definition_of)
 
@@ -66,6 +71,9 @@ class Assignment(NamedTuple):
         Celery acknowledges a task only after it has started, so a crash could run it twice.
         """
         attempt = Attempt(self.job, context_of(self.job, self.worker_id, Event()), PROCESSES)
+        if not prepare_process():
+            requeued = released(attempt, delay=_UNPREPARED_DELAY)
+            return Report(None, replace(requeued, has_started=False))
         run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
         run.is_encrypted = self.is_encrypted
         result = None

@@ -112,6 +112,10 @@ class CeleryWorker(Worker):
             if settings.database == attempt.context.database:
                 feed.in_flight.set_aside([attempt])
 
+    def _prepare_process(self) -> bool:
+        # The parent of a prefork pool runs no tasks, and its forks would inherit the hooks' state.
+        return isinstance(self._consumer.pool, prefork.TaskPool) or super()._prepare_process()
+
     def _is_told_to_stop(self) -> bool:
         # Celery waits for its tasks before it stops this worker.
         if self._stop_reason is None:
