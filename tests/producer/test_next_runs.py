@@ -176,3 +176,16 @@ def test_an_overridden_asave_does_not_loop(declare, monkeypatch):
     run_jobs()
 
     assert ActiveJob.objects.get().payload == {"source": "handler"}
+
+
+def test_a_shared_function_can_ask_for_no_next_run(declare, settings):
+    settings.PGJOBS = {"UNIQUE_NEXT_RUN": True, "FULL_REPLACE": True}
+
+    @declare(unique_by=[])
+    def sync() -> None:
+        sync.using(delay=5, replace=True, if_started="skip").enqueue()
+
+    sync.enqueue()
+    run_jobs()
+
+    assert not ActiveJob.objects.exists()
