@@ -81,8 +81,14 @@ def output_of(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     wanted = [
         (job.pk, job.claims, at.number if at.claim == job.claims else None) for job, at in readers
     ]
-    found = read_output(get_connection(), wanted)
-    return [_advance(*reader, pieces) for reader, pieces in zip(readers, found, strict=True)]
+    outputs = []
+    for (job, at), pieces in zip(readers, read_output(get_connection(), wanted), strict=True):
+        if at.claim == job.claims and any(one.is_discard for one in pieces):
+            (whole,) = read_output(get_connection(), [(job.pk, job.claims, None)])
+            outputs.append(_advance(job, at, whole, is_whole=True))
+        else:
+            outputs.append(_advance(job, at, pieces, is_whole=at.claim != job.claims))
+    return outputs
 
 
 def _find_jobs(ids: set[int]) -> dict[int, Any]:
@@ -99,15 +105,17 @@ def _text_of(job_id: int, piece: StoredPiece) -> str:
     return str(OUTPUT.unseal(job_id, json.loads(piece.text))) if piece.is_sealed else piece.text
 
 
-def _advance(job: Any, at: Position, pieces: list[StoredPiece]) -> JobOutput:
-    is_restart = False
-    if at.claim != job.claims:
-        # The pieces are the whole output. The reader goes on only if all of its rows are kept.
+def _advance(job: Any, at: Position, pieces: list[StoredPiece], *, is_whole: bool) -> JobOutput:
+    numbers = (one.number for one in pieces if one.claim == job.claims)
+    number, is_restart = max(numbers, default=0 if is_whole else at.number), False
+    # A replay replaces the mark of a discard, which is no reason to start over.
+    pieces = [one for one in pieces if not one.is_discard]
+    if is_whole:
+        # The reader goes on only if all of its rows are kept.
         kept = sum((one.claim, one.number) <= (at.claim, at.number) for one in pieces)
         is_restart = kept != at.rows or at.claim > job.claims
-        at = Position() if is_restart else at._replace(number=0)
+        at = Position() if is_restart else at
         pieces = pieces[at.rows :]
-    number = max((one.number for one in pieces if one.claim == job.claims), default=at.number)
     is_cut = bool(at.is_cut) or any(one.is_cut for one in pieces)
     return JobOutput(
         text="".join(_text_of(job.pk, one) for one in pieces),

@@ -27,6 +27,7 @@ class NewPiece:
     is_cut: bool
     text: str
     plain_length: int | None = None
+    is_discard: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +54,7 @@ class StoredPiece:
     is_cut: bool
     text: str = field(repr=False)
     is_sealed: bool = False
+    is_discard: bool | None = None
 
 
 def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
@@ -62,6 +64,12 @@ def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: Wo
         "worker_id": worker_id,
     }
     execute(connection, "output/append_output", params)
+
+
+def discard_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
+    """Delete the earlier rows of each piece's section. See sql/output/discard_output.sql."""
+    params = {"pieces": json.dumps(pieces, default=vars), "worker_id": worker_id}
+    execute(connection, "output/discard_output", params)
 
 
 def resume_output(

@@ -26,13 +26,14 @@ from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
-from .output import START, Output, OutputSink
+from .output import Output, OutputSink
 from .persistence import outlast_outage
-from .progress import Progress, text_of
+from .progress import Progress
 from .results import parents_of
 from .sealing import LOG, seals
 from .timeouts import NO_OVERTIME, Overtime, uninterruptible
 from .uids import uid_of
+from .writing import BaseWriter
 
 
 class StopReason(IntEnum):
@@ -47,7 +48,7 @@ class StopReason(IntEnum):
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
-class JobContext(BaseJobContext):
+class JobContext(BaseWriter, BaseJobContext):
     """The current attempt of a job, as passed to its handler.
 
     When you call an external system, use ``uid`` as the idempotency key. Pass ``claims`` as a
@@ -120,6 +121,12 @@ class JobContext(BaseJobContext):
             self._journal = Journal(self)
         return self._journal
 
+    def _open_output(self) -> Output | None:
+        return self._output or open_output(self)
+
+    def _is_foreign_thread(self) -> bool:
+        return running_job() is None
+
     def progress(self, current: float, total: float | None = None, message: str = "") -> None:
         """Report the handler's progress. You can call this as often as you like.
 
@@ -139,21 +146,6 @@ class JobContext(BaseJobContext):
             self._progress = Progress()
         if self._progress.update(current, total, message):
             self._overtime.note_progress()
-
-    def write(self, text: str) -> None:
-        """Append text to the job's live output. It never blocks, so async code can call it too.
-
-        Text beyond 1,000,000 characters is dropped. A retry starts the output over, but a workflow
-        keeps the text up to its last finished step.
-
-        Raises:
-            TypeError: The text is not a string.
-        """
-        text = text if type(text) is str else text_of(text, "Output")
-        self._overtime.note_progress()
-        section = START if self._journal is None else self._journal.section
-        if section and (output := self._output or open_output(self)):
-            output.write(section, text)
 
     @property
     def uid(self) -> str:

@@ -9,6 +9,9 @@ from ...store.execute import FenceToken, JobId
 #: The size limit of a job's output, in characters.
 MAX_OUTPUT: Final = 1_000_000
 
+#: Characters that an attempt may discard. They take memory until the worker has caught up.
+_MAX_DISCARDED: Final = 10 * MAX_OUTPUT
+
 #: Seconds that a handler waits for its text to be stored. It can't wait forever: behind a pooler,
 #: its transaction may hold the server connection that the worker needs for that.
 FLUSH_WITHIN: Final = 2.0
@@ -20,6 +23,7 @@ class Section(NamedTuple):
     step: int = 0
     in_step: bool = False
     is_closed: bool = False
+    is_discard: bool = False
 
 
 #: The only section of a job without steps.
@@ -50,16 +54,36 @@ class Output:
         self._writes = self._flushed = 0
         # This only bounds memory. The worker applies the limit, after dropping replayed text.
         self._room = 2 * MAX_OUTPUT
+        self._sizes: dict[tuple[int, bool], int] = {}
+        self._discarded = 0
 
     def write(self, section: Section, text: str) -> None:
-        """Append text."""
-        text = text[: max(self._room, 0)]
-        if text or section.is_closed:
+        """Append text, or a mark that the section is closed or discarded."""
+        size = self._sizes.get(section[:2], 0)
+        if section.is_discard:
+            self._room += size
+            self._discarded += size
+            size = 0
+        # One character too many tells the worker that the text is cut.
+        text = text[: max(min(self._room, MAX_OUTPUT + 1 - size), 0)]
+        if text or section.is_closed or section.is_discard:
             self._room -= len(text)
+            self._sizes[section[:2]] = size + len(text)
             self._sink.add(self, section, text)
             self._writes += 1
             if text and not section.in_step:
                 self._open.add(section)
+
+    def discard(self, section: Section) -> None:
+        """Delete a section's text, including that of earlier attempts."""
+        if self._sizes.get(section[:2]) == 0:
+            return
+        if self._discarded >= _MAX_DISCARDED:
+            raise RuntimeError(
+                f"Job {self.key[0]} has discarded {_MAX_DISCARDED:,} characters of output, the "
+                "limit for one attempt. Write only the new text, instead of replacing all of it."
+            )
+        self.write(section._replace(is_discard=True), "")
 
     def close_sections(self, *, but_after: int | None = None) -> None:
         """Keep the text that was written between steps, so that a replay doesn't repeat it."""

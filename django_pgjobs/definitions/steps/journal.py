@@ -82,7 +82,6 @@ class Journal(Records):
         self._failures: dict[str, _Failure] = {}
         # The exception that halts the attempt, and the name of the step that raised it.
         self._halt: tuple[BaseException, str] | None = None
-        self._branches: Branches | None = None
         self._has_paused_step = False
         # The stored steps that the handler has yet to get, in the order in which they finished.
         self._past: dict[str, int] = {}
@@ -138,7 +137,6 @@ class Journal(Records):
         """Mark the block that calls a step's function and records it."""
         token, started = enclosing_step.set(step.name), time.perf_counter()
         self._running[step.name] = step.position
-        self._sync_step = None if self._branches else step.name
         try:
             yield
         finally:
@@ -245,6 +243,7 @@ class Journal(Records):
                 one.has_reached_handler = True
                 self._past.pop(one.step.name, None)
                 self._passed = Section(one.step.position)
+                self.failed_positions.add(one.step.position)
             # A timeout is final by itself.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = error, name

@@ -24,6 +24,7 @@ from ..arguments.payloads import encode
 from ..attempts.output import START, Section
 from ..attempts.persistence import outlast_outage
 from ..attempts.transactions import HandlerTransaction
+from .branches import Branches
 from .failures import MAX_DETAIL_BYTES, describe
 from .values import FAILED, Owner, is_encrypted
 
@@ -42,6 +43,23 @@ _DETAILS_UNTIL_BYTES: Final = 8 * MAX_DETAIL_BYTES
 #: The name of the step whose function is running.
 enclosing_step: Final = ContextVar[str | None]("pgjobs_step", default=None)
 
+#: In an executor's thread, the step that submitted the call, or "" for the handler itself.
+_calling_step: Final = ContextVar[str | None]("pgjobs_calling_step", default=None)
+
+
+def bind_to_step(call: Callable[[], T]) -> Callable[[], T]:
+    """Wrap a call for another thread, so that its output belongs to the caller's step."""
+    name = enclosing_step.get() or ""
+
+    def run() -> T:
+        token = _calling_step.set(name)
+        try:
+            return call()
+        finally:
+            _calling_step.reset(token)
+
+    return run
+
 
 class Records:
     """Reads and writes the steps of one attempt.
@@ -50,6 +68,7 @@ class Records:
         finished_steps: How many functions have succeeded in this attempt.
         failed_steps: How many have failed, and are retried by their step.
         free_retries: The counts to store with the snooze before such a retry.
+        failed_positions: The steps whose errors the handler has got.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -57,6 +76,7 @@ class Records:
         self.context = context
         self.finished_steps = self.failed_steps = 0
         self.free_retries: str | None = None
+        self.failed_positions: set[int] = set()
         self._owner = Owner(context.id, context.tenant_id)
         self._steps: dict[str, Step] = {}
         # A first claim has nothing to read.
@@ -66,7 +86,7 @@ class Records:
         self._suspension: Suspended | None = None
         # The positions of the steps that have begun and are not recorded yet.
         self._running: dict[str, int] = {}
-        self._sync_step: str | None = None
+        self._branches: Branches | None = None
         # The section after the last step whose result or error the handler has got.
         self._passed: Section | None = START
 
@@ -75,11 +95,15 @@ class Records:
         """Whether a step has begun and is not recorded yet. Any thread may ask."""
         return bool(self._running)
 
-    @property
-    def section(self) -> Section | None:
-        """The section of the output that the caller writes to, or None to drop its text."""
-        # A thread that a step starts doesn't inherit its variables.
-        name = enclosing_step.get() or self._sync_step
+    def section(self, *, is_foreign: bool) -> Section | None:
+        """Return the section of the output that the caller writes to, or None to drop its text.
+
+        A foreign thread lacks the handler's variables. It writes for the only running step, as
+        does any thread while the handler itself is busy with a sync step.
+        """
+        name, running = enclosing_step.get() or _calling_step.get(), list(self._running)
+        if name is None and (is_foreign or not self._branches) and len(running) == 1:
+            (name,) = running
         position = self._running.get(name or "")
         return self._passed if position is None else Section(position, in_step=True)
 
@@ -224,6 +248,9 @@ class Records:
 
     def _note(self, step: Step) -> Step:
         self._steps[step.name] = step
+        if step.error is None:
+            # Middleware has called the handler again.
+            self.failed_positions.discard(step.position)
         self._size += step.size
         self.finished_steps += step.kind == "step" and step.error is None
         if step.result is not None:

@@ -5,7 +5,7 @@
 -- earlier_output(job): the rows from before the latest of a job's `claims`, with `is_kept`.
 (
     SELECT piece.ctid AS address, piece.claim, piece.number, piece.step, piece.in_step, piece.is_cut, piece.text,
-        piece.plain_length,
+        piece.plain_length, piece.is_discard,
         bool_or(piece.in_step OR piece.is_closed) OVER (PARTITION BY piece.claim, piece.step, piece.in_step)
             AND (piece.step = 0 OR (@claims_by_position(@job) -> piece.step::text)::integer <= piece.claim) IS TRUE AS is_kept
     FROM pgjobs_output AS piece

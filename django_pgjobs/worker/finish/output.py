@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import accumulate, groupby
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from time import monotonic
 from typing import Final
 from weakref import WeakKeyDictionary
@@ -22,7 +22,7 @@ from ...definitions.attempts.sealing import OUTPUT
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient
-from ...store.output import NewPiece, append_output, resume_output
+from ...store.output import NewPiece, append_output, discard_output, resume_output
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -39,20 +39,31 @@ class _Stream:
     size: int = 0
     closed: set[int] = field(default_factory=set)
     number: int = 0
+    is_rejected: bool = False
+    # By section, because a discard gives back its room, and must not hide another one's loss.
+    sizes: Counter[tuple[int, bool]] = field(default_factory=Counter)
+    cut: set[tuple[int, bool]] = field(default_factory=set)
 
     def pieces_of(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
         """Merge writes into rows, without the text that is replayed or over the limit."""
         for section, run in groupby(writes, itemgetter(0)):
-            is_replayed = not section.in_step and section.step in self.closed
-            room = MAX_OUTPUT - self.size
-            if is_replayed or (room < 0 and not section.is_closed):
+            key = section[:2]
+            if not section.in_step and section.step in self.closed:
                 continue
-            text = escaped("".join(text for _, text in run))
+            if section.is_discard:
+                self.size -= self.sizes.pop(key, 0)
+                self.cut.discard(key)
+            elif (self.is_rejected or key in self.cut) and not section.is_closed:
+                continue
+            whole = escaped("".join(text for _, text in run))
+            text = whole[: max(MAX_OUTPUT - self.size, 0)]
+            if is_cut := len(text) < len(whole):
+                self.cut.add(key)
             self.size += len(text)
+            self.sizes[key] += len(text)
             self.number += 1
-            (step, in_step, is_closed), is_cut = section, 0 <= room < len(text)
-            text = text[:room]
-            piece = NewPiece(*output.key, self.number, step, in_step, is_closed, is_cut, text)
+            piece = NewPiece(*output.key, self.number, *key, section.is_closed, is_cut, text)
+            piece.is_discard = section.is_discard
             if output.seals and text:
                 piece.text, piece.plain_length = OUTPUT.dumps(piece.id, text), len(text)
             yield piece
@@ -134,12 +145,22 @@ class OutputWriter:
         for output, writes in self._taken.items():
             self._pieces += self._streams[output].pieces_of(output, writes)
             writes.clear()
+        self._discard()
         while self._pieces:
             # All of it together could exceed the size limit of a parameter.
             sizes = accumulate(len(piece.text) for piece in self._pieces)
             count = max(1, sum(size <= MAX_OUTPUT for size in sizes))
             self._insert(self._pieces[:count])
             del self._pieces[:count]
+
+    def _discard(self) -> None:
+        """Delete discarded text. This precedes its mark, which makes readers count their rows."""
+        section_of = attrgetter("fence_token", "step", "in_step")
+        if marks := {section_of(one): one for one in self._pieces if one.is_discard}:
+            discard_output(self._session.connection, [*marks.values()], worker_id=self._worker_id)
+            self._pieces = [
+                one for one in self._pieces if one.number >= marks.get(section_of(one), one).number
+            ]
 
     def _insert(self, pieces: list[NewPiece]) -> None:
         try:
@@ -151,7 +172,8 @@ class OutputWriter:
     def _give_up(self, error: psycopg.Error) -> None:
         """Drop the rest of these attempts' text, which would have a gap. Their jobs go on."""
         self._session.note_error(error)
-        self._streams.update({output: _Stream(MAX_OUTPUT + 1) for output in self._taken})
+        for output in self._taken:
+            self._streams.setdefault(output, _Stream()).is_rejected = True
         ids = sorted(output.key[0] for output in self._taken)
         # The error's details may quote the text.
         logger.error(
