@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from datetime import timedelta
+from math import inf
 from typing import Any, Final, Literal
 
 from django.core import signing
 from django.core.exceptions import ImproperlyConfigured
-from django.http import Http404, HttpRequest, HttpResponse, JsonResponse
+from django.http import Http404, HttpRequest, HttpResponse, JsonResponse, StreamingHttpResponse
 from django.shortcuts import render
 from django.urls import NoReverseMatch, reverse
 from django.utils.cache import patch_vary_headers
@@ -23,13 +24,27 @@ from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
 from .producer.enqueued import Batch, EnqueuedJob
+from .producer.event_stream import END, aevents_of, events_of
+from .producer.following import follow_in_request
 from .states import JobStatus
+from .store.execute import JobId
 
 #: Each view has its own, so that a progress token never reveals output.
 _SALT: Final = "django_pgjobs.{view}"
 
 #: Without JavaScript, the browser reloads the page after this many seconds.
 REFRESH_EVERY: Final = 3
+
+#: Gunicorn kills a worker without threads if a response takes 30 seconds.
+_UNTHREADED_TIMEOUT: Final = 20
+
+_STREAM_HEADERS: Final = {
+    "Content-Type": "text/event-stream",
+    "Cache-Control": "private, no-cache, no-store, no-transform",
+    # Without these, nginx and GZipMiddleware hold events back.
+    "X-Accel-Buffering": "no",
+    "Content-Encoding": "identity",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +91,53 @@ def output_url(job: EnqueuedJob | int | str, *, expires: Duration = timedelta(da
 
     Add ``?after=`` and the last response's ``position`` to get only what is new.
     """
+    _refuse_batch(job)
+    return _sign("output", job, expires)
+
+
+def output_stream(
+    request: HttpRequest, job: EnqueuedJob | int | str | None, *, timeout: Duration | None = None
+) -> StreamingHttpResponse | HttpResponse:
+    """Return a response that streams a job's output as server-sent events, under WSGI or ASGI.
+
+    Each event is a ``JobOutput`` as JSON. A missing job sends the event ``gone``. The job is read
+    only after your view has returned, so the view may be async or atomic.
+
+    Args:
+        request: its ``Last-Event-ID`` header says where to continue.
+        job: a job or its id. Check that the user may see it.
+        timeout: end the response after this long, so that the browser reconnects. Defaults to
+            20 seconds on a WSGI server without threads, and otherwise to no limit.
+    """
+    _refuse_batch(job)
+    # Not isinstance(), because Django REST framework wraps the request.
+    is_asgi, has_threads = hasattr(request, "scope"), request.META.get("wsgi.multithread")
+    if timeout is None:
+        timeout = inf if is_asgi or has_threads else _UNTHREADED_TIMEOUT
+    elif timeout != inf:
+        timeout = parse_duration(timeout)
+    try:
+        job_id = parse_id(getattr(job, "id", job))
+    except ValueError:
+        job_id = 0  # No job has this id.
+    handle = EnqueuedJob(JobId(job_id), "", created=False)
+    after = request.headers.get("Last-Event-ID")
+    if after == END:
+        # This status stops the browser's reconnects.
+        return HttpResponse(status=204, headers=_STREAM_HEADERS)
+    response = StreamingHttpResponse(headers=_STREAM_HEADERS)
+    if is_asgi:
+        response.streaming_content = aevents_of(handle.afollow_output(after, timeout=timeout))
+    elif has_threads:
+        response.streaming_content = events_of(follow_in_request(job_id, after, timeout))
+    else:
+        response.streaming_content = events_of(handle.follow_output(after, timeout=timeout))
+    return response
+
+
+def _refuse_batch(job: object) -> None:
     if isinstance(job, Batch):
         raise TypeError("A batch has no output. Pass one of its jobs.")
-    return _sign("output", job, expires)
 
 
 def _sign(view: str, job: EnqueuedJob | Batch | int | str, expires: Duration) -> str:
@@ -136,10 +195,12 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
     if request.get_preferred_type(["text/html", "application/json"]) == "application/json":
         response = JsonResponse(asdict(shown))
     else:
-        response = render(
-            request, "pgjobs/progress.html", {"progress": shown, "url": request.path}
-        )
-        if shown.has_ended:
+        reloads = request.GET.get("reload") != "0"
+        url = request.path if reloads else f"{request.path}?reload=0"
+        response = render(request, "pgjobs/progress.html", {"progress": shown, "url": url})
+        if shown.has_ended and not reloads:
+            response["HX-Trigger"] = "pgjobs:finished"
+        elif shown.has_ended:
             # Both htmx and progress.js reload the page on this header, to show the result.
             response["HX-Refresh"] = "true"
         else:

@@ -121,12 +121,12 @@ def test_a_deleted_job_shows_nothing(client, running):
     assert rendered(2**62).strip() == ""
 
 
-def test_the_tag_shows_a_bar_that_moves_with_and_without_scripts(running):
-    page = rendered(running)
+def test_the_tag_shows_a_bar_that_moves_with_and_without_scripts(running, rf):
+    page = rendered(running, request=rf.get("/"))
 
     assert '<progress max="100" value="33"' in page
-    assert '<noscript><meta http-equiv="refresh" content="3"></noscript>' in page
-    assert '<script type="module" src="/static/pgjobs/progress.js"></script>' in page
+    assert '<meta http-equiv="refresh" content="3"></noscript>' in page
+    assert '<script defer src="/static/pgjobs/progress.js"></script>' in page
     assert 'nonce="abc"' in rendered(running.id, csp_nonce="abc")
 
 

@@ -57,7 +57,7 @@ class BaseEnqueuedJob:
     def follow_output(
         self, after: str | None = None, *, timeout: Duration = inf
     ) -> Iterator[JobOutput]:
-        """Yield the output so far, and then each change, until the job is finished.
+        """Yield the output so far, then each change of text or status, until the job finishes.
 
         After 15 seconds without a change, it yields an empty text, to keep the stream alive.
         Once it has begun, it also waits through a database outage.
@@ -92,6 +92,18 @@ class BaseEnqueuedJob:
         raise NotImplementedError
 
 
+def follow_in_request(job_id: int, after: str | None, timeout: Duration) -> Iterator[JobOutput]:
+    """Like ``afollow_output``, for a thread of a web server."""
+    follower = _Follower(job_id, after, timeout, lambda: None)
+    while not follower.is_done:
+        yield from follower.accept(follower.read_shared())
+
+
+def is_outage(error: Exception) -> bool:
+    """Return whether a read has failed because the job's database is unreachable."""
+    return isinstance(error, ShardUnavailable) or is_unavailable(error)
+
+
 class _Follower:
     def __init__(
         self, job_id: int, after: str | None, timeout: Duration, on_finish: Callable[[], None]
@@ -106,12 +118,13 @@ class _Follower:
     def accept(self, output: JobOutput) -> list[JobOutput]:
         """Move past a read. Return it if it is worth yielding."""
         before, self._at = self._at, parse_position(output.position)
+        has_new_status = self._last is not None and self._last.status != output.status
         self._last = output
         self.is_done = output.is_finished or monotonic() >= self._ends_at
         if output.is_finished:
             self._on_finish()
         is_news = output.text or output.is_restart or output.is_cut > before.is_cut
-        if not (is_news or output.is_finished or monotonic() >= self._yield_at):
+        if not (is_news or has_new_status or output.is_finished or monotonic() >= self._yield_at):
             return []
         self._yield_at = monotonic() + _YIELD_AT_LEAST_EVERY
         return [output]
@@ -129,6 +142,15 @@ class _Follower:
             check_may_wait(self._id, self._alias)
         return output
 
+    def read_shared(self) -> JobOutput:
+        polled = None
+        if self._alias is not None:
+            try:
+                polled = join_next_poll(self._alias, (self._id, self._at)).result()
+            except Error as error:
+                return self._excuse(error)
+        return polled or self._read_and_disconnect()
+
     async def aread(self) -> JobOutput:
         polled = None
         if self._alias is not None:
@@ -141,7 +163,7 @@ class _Follower:
 
     def _excuse(self, error: Exception) -> JobOutput:
         """Treat an outage as a read without news. A browser gives up if its reconnect fails."""
-        if self._last and (isinstance(error, ShardUnavailable) or is_unavailable(error)):
+        if self._last and is_outage(error):
             return replace(self._last, text="", is_restart=False)
         raise error
 

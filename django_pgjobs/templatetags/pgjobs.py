@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from django import template
 from django.core.exceptions import SynchronousOnlyOperation
 
-from ..exceptions import JobNotFound
+from ..exceptions import JobNotFound, ShardUnavailable
 from ..producer.enqueued import Batch, EnqueuedJob, get_job
-from ..views import REFRESH_EVERY, output_url, progress_shown, progress_url
+from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
 register = template.Library()
+
+_SCRIPT_HEADERS: Final = ("HX-Request", "Turbo-Frame", "X-Turbo-Request-Id", "X-Requested-With")
 
 
 @register.inclusion_tag("pgjobs/progress_bar.html", takes_context=True)
 def job_progress(
-    context: template.Context, job: EnqueuedJob | Batch | int | str | None
+    context: template.Context, job: EnqueuedJob | Batch | int | str | None, *, reload: bool = True
 ) -> dict[str, Any]:
     """Render a live progress bar: ``{% job_progress job %}``.
 
@@ -26,16 +28,22 @@ def job_progress(
     Args:
         context: the template context.
         job: the return value of ``enqueue`` or ``enqueue_batch``, a task result, or a job id.
+        reload: with False, the bar sends the DOM event ``pgjobs:finished`` instead of reloading.
     """
     if job is None:
         return {}
+    found: EnqueuedJob | Batch | int | str
     try:
         # A task result has the same id as its job, but different statuses.
         found = job if isinstance(job, EnqueuedJob | Batch) else get_job(getattr(job, "id", job))
         shown = progress_shown(found)
     except JobNotFound:
         return {}
-    return {"progress": shown, "url": progress_url(found), **_for_scripts(context)}
+    except ShardUnavailable:
+        # The script polls through the outage.
+        found, shown = job, ShownProgress("waiting")
+    url = progress_url(found) + ("" if reload else "?reload=0")
+    return {"progress": shown, "url": url, **_for_scripts(context)}
 
 
 @register.inclusion_tag("pgjobs/output.html", takes_context=True)
@@ -50,12 +58,29 @@ def job_output(context: template.Context, job: EnqueuedJob | int | str | None) -
         output = get_job(job if isinstance(job, int | str) else job.id).read_output()
     except JobNotFound:
         return {}
-    except SynchronousOnlyOperation:
-        # An async view renders in the event loop. The script then loads all of the text.
+    except (SynchronousOnlyOperation, ShardUnavailable):
+        # An async view renders in the event loop. In both cases, the script loads the text.
         output = None
     return {"output": output, "url": output_url(job), **_for_scripts(context)}
 
 
 def _for_scripts(context: template.Context) -> dict[str, Any]:
-    # The nonce is set by Django 6's Content Security Policy context processor.
-    return {"refresh_every": REFRESH_EVERY, "csp_nonce": context.get("csp_nonce")}
+    request = getattr(context, "request", None) or context.get("request")
+    return {
+        "is_page_load": _is_page_load(request),
+        "refresh_every": REFRESH_EVERY,
+        # Set by Django 6's Content Security Policy context processor.
+        "csp_nonce": context.get("csp_nonce"),
+    }
+
+
+def _is_page_load(request: object) -> bool:
+    """Tell a page from an inserted fragment, where a refresh in <noscript> takes effect."""
+    headers = getattr(request, "headers", None)
+    return (
+        headers is not None
+        and headers.get("Sec-Fetch-Mode", "navigate") == "navigate"
+        # Browsers send that header only over HTTPS.
+        and "text/html" in headers.get("Accept", "text/html")
+        and not any(name in headers for name in _SCRIPT_HEADERS)
+    )

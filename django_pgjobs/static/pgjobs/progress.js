@@ -1,25 +1,64 @@
 // Refreshes each progress bar once a second, and reloads the page when the job or batch finishes.
-// If the page uses htmx, htmx does this instead.
+// If the page uses htmx, htmx does this instead. This file runs once for each tag.
 
-async function update(bar) {
-  const response = await fetch(bar.dataset.pgjobsUrl, { headers: { Accept: "text/html" } });
-  if (response.headers.has("HX-Refresh")) {
-    location.reload();
-  } else if (response.ok) {
-    bar.outerHTML = await response.text();
-  } else if (response.status < 500) {
-    // The link has expired or the job is gone, so stop polling.
-    delete bar.dataset.pgjobsUrl;
-  }
-}
+(() => {
+  // htmx restores its history from HTML, in which the refresh would take effect.
+  document.querySelectorAll("noscript[data-pgjobs]").forEach((one) => one.remove());
 
-async function updateAll() {
-  if (!document.hidden && !window.htmx) {
-    const bars = [...document.querySelectorAll("[data-pgjobs-url]")];
-    // If a request fails, its bar stays as it is until the next try.
-    await Promise.allSettled(bars.map(update));
+  const LOADED = Symbol.for("pgjobs.progress");
+  if (window[LOADED]) return;
+  window[LOADED] = true;
+
+  const BARS = "[data-pgjobs-url]";
+  const TIMEOUT = 30000;
+
+  // The link has expired, the job is gone, or the user has lost access.
+  const isPermanent = (status) => status >= 400 && status < 500 && ![408, 429].includes(status);
+
+  function stop(bar) {
+    // htmx polls for as long as the element that it knows is in the page.
+    const copy = bar.cloneNode(true);
+    for (const name of ["pgjobsUrl", "hxGet", "hxTrigger"]) delete copy.dataset[name];
+    bar.replaceWith(copy);
   }
+
+  async function update(bar) {
+    const response = await fetch(bar.dataset.pgjobsUrl, {
+      headers: { Accept: "text/html" },
+      signal: AbortSignal.timeout(TIMEOUT),
+    });
+    const html = await response.text();
+    // The user may have moved on, to a page that must not be reloaded.
+    if (!bar.isConnected) return;
+    if (response.headers.has("HX-Refresh")) {
+      location.reload();
+    } else if (response.ok) {
+      if (response.headers.get("HX-Trigger")?.includes("pgjobs:finished")) {
+        bar.dispatchEvent(new Event("pgjobs:finished", { bubbles: true }));
+      }
+      bar.outerHTML = html;
+    } else if (isPermanent(response.status)) {
+      stop(bar);
+    }
+  }
+
+  async function updateAll() {
+    if (!document.hidden && !window.htmx) {
+      // If a request fails, its bar stays as it is until the next try.
+      await Promise.allSettled([...document.querySelectorAll(BARS)].map(update));
+    }
+    setTimeout(updateAll, 1000);
+  }
+
+  document.addEventListener("htmx:beforeSend", ({ target, detail }) => {
+    if (!target.matches(BARS)) return;
+    // The events of a removed bar don't reach the document.
+    const check = (event) => {
+      if (isPermanent(detail.xhr.status)) stop(target);
+      if (!target.isConnected) event.preventDefault();
+    };
+    target.addEventListener("htmx:beforeOnLoad", check, { once: true });
+  });
+
   setTimeout(updateAll, 1000);
-}
-
-setTimeout(updateAll, 1000);
+})();
