@@ -119,10 +119,10 @@ def test_an_unknown_version_names_the_known_ones(version):
 
 def test_the_guide_says_how_long_retries_last(settings):
     guide = (DOCS / "guide/retries.md").read_text(encoding="utf-8")
-    attempts, *columns = zip(*re.findall(r"(?m)^\| (\d+) \| (.+) \| (.+) \|$", guide), strict=True)
+    attempts, column = zip(*re.findall(r"(?m)^\| (\d+) \| (.+?) \|", guide), strict=True)
+    settings.PGJOBS = {"DEFAULTS": NEWEST}
 
-    for settings.PGJOBS, column in zip((RECOMMENDED, {}), columns, strict=True):
-        assert tuple(duration(retry_duration(None, int(one))) for one in attempts) == column
+    assert tuple(duration(retry_duration(None, int(one))) for one in attempts) == column
 
 
 @pytest.mark.slow
