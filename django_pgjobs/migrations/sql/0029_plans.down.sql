@@ -2,7 +2,7 @@
 --
 -- Locks: no table.
 
-DROP FUNCTION pgjobs_plan_complete_jobs_1295429f;
+DROP FUNCTION pgjobs_plan_complete_jobs_fbbeab15;
 
 DROP FUNCTION pgjobs_plan_list_fronts_9ba3bcec;
 

@@ -739,7 +739,7 @@ ORDER BY asked.queue, front.tenant_id, named.job_name, first.claim_order;
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_complete_jobs_1295429f(bigint[], bigint[], jsonb[], text[], text, bigint[], timestamptz)
+CREATE FUNCTION pgjobs_plan_complete_jobs_fbbeab15(bigint[], bigint[], jsonb[], text[], text, bigint[], timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -759,7 +759,7 @@ RETURN QUERY WITH finished AS (
         ) AS unordered (id, fence_token, result, log)
         ORDER BY unordered.id
     ) AS given
-    WHERE jobs_active.id = given.id
+    WHERE jobs_active.id = ANY (ARRAY[given.id])
     AND jobs_active.fence_token = given.fence_token
     AND jobs_active.locked_by = $5::text
     AND jobs_active.status = 'running'

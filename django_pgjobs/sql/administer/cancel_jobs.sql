@@ -38,7 +38,7 @@ requested AS (
         cancel_end_reason = found.end_reason,
         cancel_cause_id = found.cause_id
     FROM found
-    WHERE jobs_active.id = found.id
+    WHERE @has_id(jobs_active, found.id)
         AND jobs_active.status = 'running'
     RETURNING jobs_active.id,
         jobs_active.tenant_id,
@@ -48,7 +48,7 @@ requested AS (
 finished AS (
     DELETE FROM jobs_active
     USING found
-    WHERE jobs_active.id = found.id
+    WHERE @has_id(jobs_active, found.id)
         AND jobs_active.status <> 'running'
     RETURNING @kept_columns(jobs_active),
         'cancelled' AS status,

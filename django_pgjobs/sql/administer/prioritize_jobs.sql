@@ -22,6 +22,6 @@ SET priority = %(priority)s::smallint,
         ELSE (SELECT jobs_epoch.last_value FROM jobs_epoch)
     END
 FROM found
-WHERE jobs_active.id = found.id
+WHERE @has_id(jobs_active, found.id)
 RETURNING jobs_active.id,
     jobs_active.tenant_id

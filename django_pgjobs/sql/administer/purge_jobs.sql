@@ -58,7 +58,7 @@ purged AS MATERIALIZED (
 gone_unfinished AS (
     DELETE FROM jobs_active
     USING unfinished
-    WHERE jobs_active.id = unfinished.id
+    WHERE @has_id(jobs_active, unfinished.id)
         AND jobs_active.status <> 'running'
 ),
 gone_finished AS (

@@ -70,7 +70,7 @@ moved AS (
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         held_by = CASE WHEN planned.status = 'blocked' THEN planned.held_by END
     FROM planned
-    WHERE jobs_active.id = planned.id
+    WHERE @has_id(jobs_active, planned.id)
         AND jobs_active.status <> 'running'
     RETURNING jobs_active.id,
         jobs_active.status,

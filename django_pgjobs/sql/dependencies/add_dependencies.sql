@@ -76,7 +76,7 @@ held AS (
         -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM last
-    WHERE jobs_active.id = last.job_id
+    WHERE @has_id(jobs_active, last.job_id)
     RETURNING jobs_active.held_by
 )
 SELECT held.held_by AS gate,

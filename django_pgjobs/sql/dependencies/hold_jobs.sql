@@ -28,6 +28,6 @@ SET status = 'blocked',
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM held
-WHERE jobs_active.id = held.id
+WHERE @has_id(jobs_active, held.id)
     AND jobs_active.status IN ('pending', 'scheduled')
 RETURNING jobs_active.held_by

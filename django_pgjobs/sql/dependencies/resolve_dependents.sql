@@ -84,7 +84,7 @@ sent AS (
         -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM next
-    WHERE jobs_active.id = next.id
+    WHERE @has_id(jobs_active, next.id)
         AND jobs_active.status = 'blocked'
         AND next.id NOT IN (SELECT held.id FROM held)
     RETURNING jobs_active.id,

@@ -21,7 +21,7 @@ marked AS (
     UPDATE jobs_active
     SET batch_id = jobs_active.id
     FROM found
-    WHERE jobs_active.id = found.id
+    WHERE @has_id(jobs_active, found.id)
         AND NOT @is_watched(jobs_active)
 )
 SELECT unmarked.id FROM unmarked

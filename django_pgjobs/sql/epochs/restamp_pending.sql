@@ -81,11 +81,11 @@ stray AS MATERIALIZED (
 held AS MATERIALIZED (
     SELECT job.id
     FROM stray
-    CROSS JOIN LATERAL @try_lock_if(stray.id, jobs_active.status = 'pending') AS job
+    CROSS JOIN LATERAL @try_lock_if(stray.id, @has_status(jobs_active, 'pending')) AS job
 )
 UPDATE jobs_active
 SET epoch = (SELECT place.newest FROM place)
 FROM held
-WHERE jobs_active.id = held.id
-    AND jobs_active.status = 'pending'
+WHERE @has_id(jobs_active, held.id)
+    AND @has_status(jobs_active, 'pending')
 RETURNING jobs_active.id

@@ -39,6 +39,6 @@ held AS MATERIALIZED (
 UPDATE jobs_active
 SET epoch = (SELECT jobs_running_epoch.last_value FROM jobs_running_epoch)
 FROM held
-WHERE jobs_active.id = held.id
+WHERE @has_id(jobs_active, held.id)
     AND jobs_active.status = 'running'
 RETURNING jobs_active.id

@@ -1,7 +1,7 @@
 -- The fencing check, and what else depends on a job's current claim.
 
 -- is_owned_by(job, claim, worker): the fencing check. `claim` has the `id` and `fence_token` that the worker was given.
-@job.id = @claim.id
+@has_id(@job, @claim.id)
 AND @job.fence_token = @claim.fence_token
 AND @job.locked_by = @worker
 AND @job.status = 'running'

@@ -1,5 +1,12 @@
 -- Reads that take a bounded time, however large the table is.
 
+-- has_id(job, id): joins a job by a primary key lookup. A plain `=` allows a merge join, and so a walk of the whole index,
+-- which the planner prefers while the table is nearly empty. A worker would keep that plan as the table fills.
+@job.id = ANY (ARRAY[@id])
+
+-- has_status(job, wanted): for a job that is looked up by id. The cast keeps the planner from walking a partial index instead.
+@job.status::text = @wanted
+
 -- next_value(table, column, after): one step of a loose index scan: the lowest value of a column above another.
 (SELECT @table.@column FROM @table WHERE @table.@column > @after ORDER BY @table.@column LIMIT 1)
 

@@ -2,7 +2,7 @@
 
 -- is_current_wait(step, job): whether a job is suspended at a row of pgjobs_steps, as in models.steps.current_waits.
 -- An earlier attempt may have left a wait that the code no longer has.
-(@step.job_id = @job.id AND @job.status = 'retryable' AND @step.claim = @job.claims AND @step.finished_at IS NULL)
+(@step.job_id = @job.id AND @has_status(@job, 'retryable') AND @step.claim = @job.claims AND @step.finished_at IS NULL)
 
 -- is_waiting(job): whether a job is suspended at any wait.
 ((SELECT true FROM pgjobs_steps AS wait WHERE @is_current_wait(wait, @job) LIMIT 1) IS NOT NULL)

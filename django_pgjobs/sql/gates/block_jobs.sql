@@ -50,6 +50,6 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM held
-WHERE jobs_active.id = held.id
+WHERE @has_id(jobs_active, held.id)
     AND jobs_active.status = 'running'
 RETURNING jobs_active.id

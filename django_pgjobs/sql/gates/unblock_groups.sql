@@ -61,6 +61,6 @@ SET @unblock(),
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM unblocked
-WHERE jobs_active.id = unblocked.id
+WHERE @has_id(jobs_active, unblocked.id)
     AND jobs_active.status = 'blocked'
 RETURNING jobs_active.queue_name

@@ -111,7 +111,7 @@ changed AS (
         held_by = CASE WHEN given.has_parents THEN job.held_by END,
         held_cost = NULL
     FROM given
-    WHERE job.id = given.id
+    WHERE @has_id(job, given.id)
     RETURNING job.id,
         job.status,
         job.queue_name

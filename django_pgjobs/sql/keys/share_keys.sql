@@ -23,7 +23,7 @@ copied AS (
     SET meta = coalesce(jobs_active.meta, '{}')
         || jsonb_strip_nulls(jsonb_build_object('key_gate', given.gate, 'shared_key', given.shared_key, 'former_gates', given.former_gates))
     FROM given
-    WHERE jobs_active.id = given.id
+    WHERE @has_id(jobs_active, given.id)
         AND jobs_active.meta ->> 'key_gate' IS NULL
     RETURNING jobs_active.tenant_id, jobs_active.job_name, jobs_active.idempotency_key, given.gate, given.shared_key
 ),

@@ -20,7 +20,7 @@ WITH short AS MATERIALIZED (
 UPDATE jobs_active
 SET lease_expires = coalesce(%(now)s::timestamptz, clock_timestamp()) + %(grace)s::interval
 FROM short
-WHERE jobs_active.id = short.id
+WHERE @has_id(jobs_active, short.id)
     AND jobs_active.fence_token = short.fence_token
     AND jobs_active.status = 'running'
 RETURNING jobs_active.id

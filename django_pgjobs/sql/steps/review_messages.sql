@@ -50,7 +50,7 @@ hastened AS (
         (SELECT min(unexpected.sent_at) FROM unexpected WHERE unexpected.locked_id = jobs_active.id) + interval '10 seconds'
     )
     WHERE jobs_active.id = ANY (ARRAY(SELECT unexpected.locked_id FROM unexpected))
-        AND jobs_active.status = 'retryable'
+        AND @has_status(jobs_active, 'retryable')
 ),
 orphans AS MATERIALIZED (
     SELECT found.ctid
