@@ -137,6 +137,10 @@ class Load:
         self.in_flight -= jobs
         self.moved_at = monotonic()
 
+    def is_booked(self, added: float = 0.0) -> bool:
+        """Return whether the next job would wait too long, after ``added`` seconds more work."""
+        return self.forecast.seconds + added >= self.size * MAX_PREFETCH_WAIT
+
     @property
     def free(self) -> int:
         """How many more jobs could start right away."""
@@ -153,6 +157,8 @@ class Load:
             return self.free
         if self.in_flight >= self.size and monotonic() - self.moved_at > PREFETCH_SECONDS:
             return 0
+        if self.is_booked():
+            return self.free
         wanted = prefetch_target(self.size, self.run_time.seconds)
         wanted = min(wanted, self.size + _PREFETCH_BYTES // self.payload_bytes)
         refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))

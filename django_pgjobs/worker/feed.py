@@ -39,6 +39,7 @@ from .claim.fetcher import Fetcher
 from .claim.idleness import Sleeper
 from .claim.orphans import OrphanedClaims
 from .claim.queue_order import DEFAULT_WEIGHT, QueueOrder, undeclared
+from .claim.slow_jobs import SlowJobs
 from .claim.tenant_walk import TenantWalker
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
@@ -105,6 +106,12 @@ class Feed:
         self._heartbeat_listens = settings.listen and not settings.listen_database
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
+        self._slow = SlowJobs(
+            registry=registry,
+            loads=worker.capacity.loads,
+            pool_of=worker.routing.pool_of,
+            listen=settings.listen,
+        )
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         worker.in_flight.append(self.in_flight)
@@ -270,6 +277,7 @@ class Feed:
             bypass=bypass,
             chunks=self._chunks,
             admission=self.admission,
+            slow=self._slow,
             caps=CapSlots(context, walker),
             sleeper=Sleeper(context, bypass),
             measurements=self._measurements,

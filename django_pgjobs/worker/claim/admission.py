@@ -47,6 +47,7 @@ from ...store.gates.hooks import DeclaredHook, declare_hooks
 from ...store.keys import keep_debounced
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
 from .outdated import refuse_superseded, update_outdated
+from .slow_jobs import SlowJobs
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -156,6 +157,7 @@ class Admission:
         jobs: list[ClaimedJob],
         *,
         is_bypass: bool = False,
+        slow: SlowJobs | None = None,
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency.
 
@@ -170,6 +172,11 @@ class Admission:
         if refusals:
             self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
             admitted = [job for job in jobs if job.id not in refusals]
+        if slow and (left := slow.find_surplus(admitted)):
+            refusals |= {job.id: Refusal(job.id, None) for job in left}
+            self._block_jobs(connection, left, refusals)
+            slow.announce(connection, left)
+            admitted = admitted[: -len(left)]
         if not is_bypass:
             self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
         if self._debounced:

@@ -15,6 +15,7 @@ from .caps import CapSlots
 from .chunks import Chunks
 from .context import ClaimContext
 from .idleness import Sleeper
+from .slow_jobs import SlowJobs
 from .tenant_walk import TenantWalker
 
 #: Seconds that handlers get to start after an idle worker's claim.
@@ -33,6 +34,7 @@ class Fetcher:
     bypass: Bypass
     chunks: Chunks
     admission: Admission
+    slow: SlowJobs
     caps: CapSlots
     sleeper: Sleeper
     measurements: Measurements
@@ -60,7 +62,9 @@ class Fetcher:
             return jobs
         queue = jobs[0].queue_name
         jobs += self.chunks.fill(session.connection, jobs)
-        admitted = self.admission.admit(session.connection, jobs, is_bypass=is_bypass)
+        admitted = self.admission.admit(
+            session.connection, jobs, is_bypass=is_bypass, slow=self.slow
+        )
         self.start(admitted, is_spare)
         self._was_blocked = is_bypass and not admitted
         self.sleeper.note_work()
