@@ -37,6 +37,7 @@ from .feed import Feed, FeedDependencies
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
+from .process_hooks import prepare_process
 from .run.endings import released
 from .run.ends import end
 from .run.reporting import log_aside
@@ -174,6 +175,8 @@ class Worker:
         handlers get until the shutdown timeout, and then their jobs are requeued too. A requeued
         attempt is not counted, but a started job with ``max_attempts=1`` becomes dead instead.
         """
+        if not self._prepare_process():
+            return StopReason.ASKED if self.is_stopping else StopReason.FAILED
         logger.info(
             "worker started: worker=%s queues=%s concurrency=%s",
             self.worker_id,
@@ -198,6 +201,9 @@ class Worker:
         if self._options.until_empty and reason is StopReason.ASKED and self._deaths:
             return StopReason.JOBS_DIED
         return reason
+
+    def _prepare_process(self) -> bool:
+        return prepare_process(lambda: self.is_stopping)
 
     def _wait_for_reason(self) -> StopReason:
         """Watch the worker's own threads until there is a reason to stop."""
