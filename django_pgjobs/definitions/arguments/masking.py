@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from ..registry import registry
-from .secret_values import find_suspect
+from .secret_values import SECRET_IN_TEXT, find_suspect
 
 REDACTED: Final = "[redacted]"
 
@@ -45,13 +45,26 @@ def mask(value: Any, name: object = "") -> Any:
     return REDACTED if is_secret else value
 
 
+def mask_text(text: str) -> str:
+    """Replace the parts of free text that look like secrets."""
+    return SECRET_IN_TEXT.sub(rf"\g<label>{REDACTED}", text)
+
+
 def mask_positional(args: Sequence[Any], parameters: Sequence[str]) -> list[Any]:
     """Mask positional arguments, also by the names of their parameters."""
     return list(mask(name_positions(args, parameters)).values())
 
 
+def redact_arguments(job_name: str, arguments: Any) -> Any:
+    """Replace the arguments that a job lists in its ``redact`` option."""
+    if not isinstance(arguments, dict) or (definition := registry.load(job_name)) is None:
+        return arguments
+    return arguments | {name: REDACTED for name in definition.redact if name in arguments}
+
+
 def mask_arguments(job_name: str, arguments: Any) -> Any:
     """Mask the arguments of a job, which may stand for one of Django's tasks."""
+    arguments = redact_arguments(job_name, arguments)
     match arguments:
         # Loading a task records its parameters.
         case {"args": list(args), "kwargs": _} if registry.load(job_name):

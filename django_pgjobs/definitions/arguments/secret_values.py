@@ -52,6 +52,13 @@ _LINK: Final = re.compile(
     r"|/[0-9a-z]{6}-[0-9a-f]{32}\b"
 )
 
+#: A secret in free text: a whole private key, or the rest of a line or a word.
+SECRET_IN_TEXT: Final = re.compile(
+    r"-----BEGIN [A-Z ]*PRIVATE KEY(?s:.*?)(?:-----END.*|\Z)"
+    rf"""|(?P<label>(?i:token|{_NAMES})["']?[ \t]*[=:][ \t]*|--(?i:token|{_NAMES}) )\S.*"""
+    rf"|\b(?:{_PREFIXES})\S*|{_URL}|(?:{_LINK.pattern})\S*"
+)
+
 
 def find_secret(payload: str) -> str | None:
     """Return the name of the first argument in a JSON payload that seems to contain a secret."""
