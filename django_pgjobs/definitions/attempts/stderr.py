@@ -1,0 +1,39 @@
+"""Add a failed program's stderr to an error message, which otherwise has only its exit code."""
+
+from __future__ import annotations
+
+from subprocess import CalledProcessError, TimeoutExpired
+from typing import Final
+
+from ..arguments.masking import mask_text
+from ..steps.values import is_encrypted
+from .context import JobContext
+from .errors import MAX_MESSAGE, chain_of, message_of, storable
+
+#: Characters kept from the end. More are masked first, so that the cut exposes no secret.
+_KEPT: Final = 2_000
+_MASKED: Final = 16_000
+
+
+def message_with_stderr(error: BaseException, context: JobContext) -> str:
+    """Return an error's message, and the stderr of the program that caused it, if any."""
+    message, stderr = message_of(error), _find_stderr(error)
+    # Programs quote their input, and errors are stored in plain text.
+    if stderr in message or context._has_encrypted or is_encrypted(context.name):  # noqa: SLF001
+        return message
+    stderr = mask_text(stderr)
+    cut = "…" if len(stderr) > _KEPT else ""
+    return storable(f"{message}\nstderr: {cut}{stderr[-_KEPT:]}", MAX_MESSAGE)
+
+
+def _find_stderr(error: BaseException) -> str:
+    for one in chain_of(error):
+        if isinstance(one, CalledProcessError | TimeoutExpired):
+            stderr = getattr(one, "stderr", None)
+            if isinstance(stderr, bytes | bytearray):
+                stderr = stderr[-_MASKED:].decode(errors="replace")
+            if isinstance(stderr, str):
+                return stderr[-_MASKED:].strip()
+        if one.__suppress_context__ and one.__cause__ is None and one.__context__ is not None:
+            break  # "raise … from None" hides the rest on purpose.
+    return ""

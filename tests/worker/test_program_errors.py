@@ -1,0 +1,79 @@
+"""The stderr of a failed program in its job's error."""
+
+from __future__ import annotations
+
+from subprocess import CalledProcessError, TimeoutExpired
+
+import pytest
+
+from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.models import CompletedJob
+from django_pgjobs.testing import run_jobs
+
+pytestmark = pytest.mark.django_db
+
+
+def failure(stderr):
+    return CalledProcessError(1, "convert", stderr=stderr)
+
+
+@pytest.fixture
+def error_of(declare):
+    errors = []
+
+    @declare(max_attempts=1)
+    def converts(path):
+        raise errors.pop()
+
+    def run(error):
+        errors.append(error)
+        job = converts.enqueue("a.pdf")
+        run_jobs(raise_errors=False)
+        return job.error
+
+    return run
+
+
+def test_the_end_of_stderr_is_shown_and_splits_no_error_group(error_of):
+    for stderr in ("bad page\n", b"\xff\x00 bad page", b"x" * 5_000_000 + b"bad page"):
+        error = error_of(failure(stderr))
+        assert error.splitlines()[0] == error_of(failure(None)) == str(failure(None))
+        assert error.endswith("bad page")
+        assert len(error) < 2100
+
+    assert len({job.fingerprint for job in CompletedJob.objects.all()}) == 1
+
+
+def test_a_cause_counts_unless_it_is_suppressed(error_of):
+    error = RuntimeError("no preview")
+    error.__context__ = TimeoutExpired("convert", 1, stderr=b"bad page")
+    assert "bad page" in error_of(error)
+
+    error.__cause__ = None
+    assert error_of(error) == "no preview"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "postgres://app:hunter2@db/shop",
+        "PGPASSWORD=hunter2",
+        "dump --password hunter2",
+        '{"api_key": "hunter2"}',
+        "Authorization: Token hunter2",
+        "GET /file?X-Amz-Signature=hunter2",
+        pytest.param("sk_live_" + "hunter2" * 500, id="across the cut"),
+        "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----",
+    ],
+)
+def test_secrets_are_masked(error_of, line):
+    error = error_of(failure(f"{line}\npassword authentication failed"))
+
+    assert "hunter2" not in error
+    assert error.endswith("password authentication failed")
+
+
+def test_an_encrypted_job_stores_no_stderr(error_of, settings):
+    settings.PGJOBS = {"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}
+
+    assert error_of(failure("a.pdf")) == str(failure(None))
