@@ -23,6 +23,7 @@ from ..management.worker_process import maintenance_threads
 from ..sentry import protect_process
 from ..worker.forks import isolate_forks
 from ..worker.monkey_patches import adapt_to_patches
+from ..worker.process_hooks import start_hooks
 from ..worker.startup_checks import StartupChecks
 from ..worker.worker import StopReason
 from .worker import CeleryWorker
@@ -51,6 +52,8 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         _defer_kills(parent.pool)
         # Not among the transport's own, or kombu would retry a send in a broken transaction.
         parent.connection_errors += (BrokerUnavailable,)
+        # Without waiting for them: Celery kills a child that takes four seconds to start.
+        signals.worker_process_init.connect(start_hooks)
         if get_settings().encrypt:
             # Broadcast tasks and custom strategies reach a child without a job.
             protect_process()

@@ -21,6 +21,7 @@ from django.db.models import F
 from .. import signals
 from ..conf import PgJobsSettings
 from ..definitions.pools import ASYNC, THREADS
+from ..definitions.process_hooks import call_hooks
 from ..definitions.registry import Registry
 from ..definitions.retries import longest_backoff
 from ..maintenance.children import sweep_children
@@ -112,6 +113,7 @@ class InlineWorker(Worker):
         )
         # A fixed seed, so that tenants are served in the same order in every run.
         super().__init__(options, registry, random=Random(0))  # noqa: S311
+        call_hooks()
         self._feed = cast(_InlineFeed, self._feeds[0])
         self._session = self._feed.session
         self._registry = registry

@@ -33,6 +33,7 @@ from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..extensions import find_extension
 from ..forks import isolate_forks
+from ..process_hooks import prepare_process
 from ..run.connection_cleanup import QueryMonitor, clean_connections
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
@@ -152,6 +153,8 @@ class Child:
         threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
         if extension := find_extension(definitions):
             extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
+        if not prepare_process():
+            sys.exit(1)
         self._send(Ready())
         job = self._receive()
         while job is not None:
