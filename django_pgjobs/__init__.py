@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from .definitions.attempts.chunks import ChunkedJob
 from .definitions.attempts.context import JobContext, keep_partial_work
+from .definitions.attempts.log_filter import JobLogFilter
 from .definitions.attempts.progress import JobProgress
 from .definitions.definition import JobDefinition
 from .definitions.gates.breakers import Breaker, RetryBudget
 from .definitions.gates.exhaustion import LimitExhausted
 from .definitions.gates.limits import Limit
+from .definitions.process_hooks import on_process_start
 from .definitions.retries import Backoff
 from .definitions.schedules.declaration import ScheduleOptions
 from .definitions.schedules.previews import UpcomingSlot
@@ -18,7 +20,7 @@ from .definitions.steps.waits import Message
 from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze
 from .producer.decorator import job, schedule
-from .producer.enqueued import Batch, EnqueuedJob, aget_job, get_job
+from .producer.enqueued import Batch, EnqueuedJob, aget_job, aget_jobs, get_job, get_jobs
 from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
 from .producer.options import EnqueueOptions
 from .producer.output import JobOutput
@@ -60,6 +62,10 @@ __all__ = [
     "enqueue_many",
     "get_job",
     "job",
+    "aget_jobs",
+    "get_jobs",
+    "on_process_start",
+    "JobLogFilter",
     "keep_partial_work",
     "preview_schedule",
     "schedule",

@@ -117,6 +117,26 @@ def ask_for(job_id: int, read: Callable[[], T | None]) -> T | None:
     return None
 
 
+def ask_for_many(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[int, T]:
+    """Like ``ask_for``. ``read`` takes the ids that are still missing, and answers by id."""
+    return _search(ids, read) if get_settings().shards else read(ids)
+
+
+def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[int, T]:
+    found: dict[int, T] = {}
+    errors: dict[str, Exception] = {}
+    origins = [_likeliest_first(job_id)[0] for job_id in ids]
+    # Two passes, as in ask_for.
+    for alias in 2 * list(dict.fromkeys([*origins, *get_shards()])):
+        missing = [job_id for job_id in ids if job_id not in found]
+        if missing and alias not in errors:
+            with on_shard(alias), noting_outage(alias, errors):
+                found |= read(missing)
+    if errors and len(found) < len(set(ids)):
+        raise ShardUnavailable(errors)
+    return found
+
+
 def shard_of(job_id: int) -> str:
     """Return the shard that has a job or batch, or else the shard that generated its id.
 
@@ -138,19 +158,14 @@ def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
     Raises:
         ShardUnavailable: one of the jobs may be on an unreachable shard.
     """
-    found: dict[int, str] = {}
-    errors: dict[str, Exception] = {}
+
+    def locate(missing: list[int]) -> dict[int, str]:
+        alias = get_settings().database
+        return dict.fromkeys(find_known_ids(connections[alias], missing), alias)
+
     origins = {job_id: _likeliest_first(job_id)[0] for job_id in ids}
-    # Two passes, as in ask_for.
-    for alias in 2 * list(dict.fromkeys([*origins.values(), *get_shards()])):
-        missing = [job_id for job_id in ids if job_id not in found]
-        if missing and alias not in errors:
-            with noting_outage(alias, errors):
-                found |= dict.fromkeys(find_known_ids(connections[alias], missing), alias)
-    if errors and len(found) < len(origins):
-        raise ShardUnavailable(errors)
     parts: dict[str, list[int]] = {}
-    for job_id, alias in (origins | found).items():
+    for job_id, alias in (origins | _search(ids, locate)).items():
         parts.setdefault(alias, []).append(job_id)
     return parts
 

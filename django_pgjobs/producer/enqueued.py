@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import time
 from asyncio import sleep
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from uuid import UUID
 
@@ -17,22 +18,20 @@ from django.apps import apps
 from django.db import connections
 
 from ..conf import get_settings
-from ..definitions.attempts.progress import JobProgress, progress_of
+from ..definitions.attempts.progress import JobProgress
 from ..definitions.attempts.results import read_result
-from ..definitions.attempts.sealing import UNREADABLE
-from ..exceptions import JobNotFound, ResultNotStored
+from ..exceptions import JobNotFound
 from ..parsing import Duration, ParseError, parse_id, short_repr
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from ..store.failures import noting_failure
 from ..store.gates.dependencies import BatchProgress, count_batch
 from .following import BaseEnqueuedJob
+from .job_states import JobState, read_state, read_states
 from .messages import send_message
 from .mistakes import sync_only
-from .polling import check_may_wait, deadline_after, read_job
-from .privileges import may_read_details
+from .polling import check_may_wait, deadline_after
 from .step_states import StepState, read_step_states
 
 if TYPE_CHECKING:
@@ -44,21 +43,6 @@ _GROWTH: Final = 1.5
 _LONGEST_PAUSE: Final = 1.0
 
 Outcome: TypeAlias = Literal["created", "found", "replaced", "added", "missing"]
-
-
-@dataclass(frozen=True, slots=True)
-class JobState:
-    """A snapshot of a job. Without ``has_details``, it lacks the progress, result and error."""
-
-    name: str
-    tenant_id: int
-    status: JobStatus
-    database: str
-    has_details: bool = False
-    progress: JobProgress | None = None
-    result: Any = None
-    error: str | None = None
-    unreadable: Any = None
 
 
 class _StateCache:
@@ -157,7 +141,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             JobNotFound: the transaction that enqueued it was rolled back, or is still open on
                 another connection; or the job's history is past its retention.
         """
-        self._remember(_read_state(self.id))
+        self._remember(read_state(self.id))
 
     async def arefresh(self) -> None:
         """Reload the job from async code, so that its attributes can be read there."""
@@ -279,7 +263,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
     def _read_details(self) -> JobState:
         if not self._read().has_details:
             # The database refuses this, unless the privileges were granted meanwhile.
-            self._remember(_read_state(self.id, needs_details=True))
+            self._remember(read_state(self.id, needs_details=True))
         return self._state
 
     def _poll(self) -> bool:
@@ -303,20 +287,52 @@ def get_job(job_id: int | str) -> EnqueuedJob:
     Raises:
         JobNotFound: there is no such job, or its history is past its retention.
     """
-    try:
-        job_id = parse_id(job_id) if isinstance(job_id, str | bool) else int(job_id)
-    except (TypeError, ValueError, OverflowError):
-        message = f"There is no job {short_repr(job_id)}: ids are positive whole numbers."
-        raise JobNotFound(message, job_id=0) from None
-    state = _read_state(job_id)
-    job = EnqueuedJob(JobId(job_id), state.name, created=False)
-    job._remember(state)
-    return job
+    number = _parse_job_id(job_id)
+    return _handle_with(number, read_state(number))
 
 
 async def aget_job(job_id: int | str) -> EnqueuedJob:
     """Call ``get_job`` from async code."""
     return await sync_to_async(get_job, thread_sensitive=True)(job_id)
+
+
+@sync_only("aget_jobs")
+def get_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:
+    """Return the handles of many jobs by id, in the given order, with a few queries in all.
+
+    An id for which ``get_job`` would raise JobNotFound is left out.
+
+    Raises:
+        TypeError: ``job_ids`` is a single id.
+        ShardUnavailable: one of the jobs may be on an unreachable shard.
+    """
+    if isinstance(job_ids, str | bytes | int):
+        raise TypeError(f"get_jobs() takes a list of ids, not {short_repr(job_ids)}.")
+    ids = []
+    for job_id in job_ids:
+        with suppress(JobNotFound, ParseError):
+            ids.append(parse_id(_parse_job_id(job_id)))
+    states = read_states(ids)
+    return {one: _handle_with(one, states[one]) for one in ids if one in states}
+
+
+async def aget_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:
+    """Call ``get_jobs`` from async code."""
+    return await sync_to_async(get_jobs, thread_sensitive=True)(job_ids)
+
+
+def _parse_job_id(job_id: Any) -> int:
+    try:
+        return parse_id(job_id) if isinstance(job_id, str | bool) else int(job_id)
+    except (TypeError, ValueError, OverflowError):
+        message = f"There is no job {short_repr(job_id)}: ids are positive whole numbers."
+        raise JobNotFound(message, job_id=0) from None
+
+
+def _handle_with(job_id: int, state: JobState) -> EnqueuedJob:
+    job = EnqueuedJob(JobId(job_id), state.name, created=False)
+    job._remember(state)
+    return job
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,42 +358,6 @@ class Batch:
     async def aprogress(self) -> BatchProgress:
         """Call ``progress`` from async code."""
         return await sync_to_async(self.progress, thread_sensitive=True)()
-
-
-def _read_state(job_id: int, *, needs_details: bool = False) -> JobState:
-    return read_job(job_id, lambda: _find_state(job_id, needs_details=needs_details))
-
-
-def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
-    # Models aren't loaded yet when this module is imported.
-    from ..models.jobs import ActiveJob, CompletedJob, find_among, find_error  # noqa: PLC0415
-
-    alias = get_settings().database
-    has_details = needs_details or may_read_details(connections[alias])
-    # No other columns, so that a web process needs no access to the arguments.
-    details: dict[Any, tuple[str, ...]] = {
-        ActiveJob: ("progress", "claims", "generation", "created_at"),
-        CompletedJob: ("result", "error_message", "error_class"),
-    }
-    tables = {
-        model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
-        for model, names in details.items()
-    }
-    with noting_failure(connections[alias]):
-        if (job := find_among(tables, job_id)) is None:
-            return None
-        error = find_error(job) if has_details else None
-    state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), alias)
-    if not has_details:
-        return state
-    stored = getattr(job, "result", None)
-    progress = progress_of(getattr(job, "progress", None))
-    state = replace(state, has_details=True, progress=progress, error=error)
-    try:
-        return replace(state, result=read_result(job_id, stored))
-    except (ResultNotStored, *UNREADABLE):
-        # Only reading the result raises, so the status needs no key.
-        return replace(state, unreadable=stored)
 
 
 def _pauses(timeout: Duration) -> Iterator[float]:

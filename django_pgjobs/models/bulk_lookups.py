@@ -1,0 +1,55 @@
+"""Look up many jobs by id, with a number of queries that doesn't grow with them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from django.db.models import QuerySet
+
+from ..states import JobStatus
+from .jobs import ActiveJob, BaseJob, CompletedJob, JobAttempt, find_error
+
+
+def find_many(
+    tables: Mapping[Any, QuerySet[Any]], ids: Iterable[int]
+) -> list[ActiveJob | CompletedJob]:
+    """Like ``find_among``, for many ids. It keeps locks only on partitions near the jobs."""
+    jobs: list[ActiveJob | CompletedJob] = []
+    missing = set(ids)
+
+    def read(model: type[BaseJob], among: set[int], **bounds: object) -> None:
+        # Django runs no query for an empty set.
+        jobs.extend(tables[model].filter(pk__in=among & missing, **bounds))
+        missing.difference_update(job.id for job in jobs)
+
+    read(ActiveJob, missing)
+    if missing:
+        search = "SELECT id, completed_at FROM pgjobs_find_finished(%s::bigint[])"
+        finished = CompletedJob.objects.raw(search, [list(missing)])
+        times = {job.id: job.completed_at for job in finished}
+        read(CompletedJob, set(times), completed_at__in=set(times.values()))
+        # A job may have been redriven between the queries, and may even have finished again.
+        read(ActiveJob, missing)
+        read(CompletedJob, set(times))
+    return jobs
+
+
+def find_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
+    """Like ``find_error``, by job id, with at most one query."""
+    errors = {job.id: find_error(job) for job in jobs if isinstance(job, CompletedJob)}
+    tried = {
+        job.id: job
+        for job in jobs
+        if job.id not in errors and job.claims > int(job.status == JobStatus.RUNNING)
+    }
+    if tried:
+        failures = JobAttempt.objects.filter(
+            job_id__in=list(tried),
+            error_class__isnull=False,
+            finished_at__gte=min(job.created_at for job in tried.values()),
+        ).only("job_id", "generation", "error_message", "error_class")
+        for last in failures.order_by("job_id", "-claim").distinct("job_id"):
+            if last.generation == tried[last.job_id].generation:
+                errors[last.job_id] = last.error_message or last.error_class
+    return errors

@@ -1,0 +1,29 @@
+"""Startup hooks in Celery's own worker."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.models import JobAttempt
+from tests.fix_workers import PATIENCE, wait_until
+from tests.worker.test_process_hooks import add_hook
+
+from . import tasks
+from .test_celery_worker import events, start
+
+__all__ = ["events", "start"]
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+
+def test_a_task_is_requeued_until_the_hook_of_its_child_succeeds(app, processes, start):
+    calls = add_hook(processes, failing_calls="1 2")
+    worker = start("--concurrency=1")
+    wait_until(lambda: "no model" in worker.output(), "the hook fails")
+
+    result = tasks.add.delay(1, 2)
+
+    assert wait_until(JobAttempt.objects.first, "the attempt ends").outcome == "released"
+    processes.connection.execute("UPDATE jobs_active SET scheduled_at = now()")
+    assert result.get(PATIENCE) == 3
+    assert calls.read_text() == "xxx"
