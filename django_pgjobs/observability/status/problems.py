@@ -115,6 +115,8 @@ class Problem:
         alert_key: shared by the problems that get one alert together; empty if it gets its own.
         size: how many jobs, or other things, its text counts. Its alert escalates as that grows.
         last_age: the time since it last lost a job, if known.
+        job_name: the name of the jobs that are dead.
+        advice: the sentence of ``detail`` that says to redrive them.
     """
 
     text: str
@@ -136,6 +138,8 @@ class Problem:
     alert_key: str = ""
     size: int = 1
     last_age: timedelta | None = None
+    job_name: str = ""
+    advice: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)
