@@ -114,6 +114,8 @@ COLUMNS: Final = (
     Column("cancel_cause_id", "bigint"),
     Column("is_probe", "boolean"),
     Column("progress", "jsonb"),
+    Column("baseline", "double precision"),
+    Column("baseline_at", "timestamptz"),
     Column("inspect_until", "timestamptz"),
     Column("inspection", "jsonb"),
     # Only in the history.

@@ -135,6 +135,8 @@ class ActiveJob(BaseJob):
     cancel_cause_id = models.BigIntegerField(editable=False, null=True)
     progress = models.JSONField(_("progress"), null=True)
     advanced_at = models.DateTimeField(editable=False, null=True)
+    baseline = models.FloatField(editable=False, null=True)
+    baseline_at = models.DateTimeField(editable=False, null=True)
     is_probe = models.BooleanField(_("is a probe"), default=False)
     held_by = models.TextField(_("blocked by"), null=True, db_collation="C")
     held_cost = models.IntegerField(_("permits needed"), null=True)

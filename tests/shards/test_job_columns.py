@@ -45,7 +45,7 @@ def sample(column, variant=0):
     """Return a value that is no default, and that no other column has."""
     number = COLUMNS.index(column) + 10 + variant
     return {
-        **dict.fromkeys(["smallint", "integer", "bigint"], number),
+        **dict.fromkeys(["smallint", "integer", "bigint", "double precision"], number),
         "text": f"{column.name}-{number}",
         "jsonb": {"value": number},
         "timestamptz": PAST + timedelta(days=number),
@@ -290,7 +290,7 @@ def test_a_tenant_move_drops_only_what_belongs_to_an_attempt(shards, settings, w
 
     after = ActiveJob.objects.using("home").values().get()
     requests = {"cancel_end_reason", "cancel_cause_id", "inspect_until", "inspection"}
-    assert changed(before, after) == {"is_probe", *requests}
+    assert changed(before, after) == {"is_probe", "baseline", "baseline_at", *requests}
 
 
 def test_a_clone_has_every_option_but_the_key_and_the_attempts(work):

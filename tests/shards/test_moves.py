@@ -137,6 +137,7 @@ def test_jobs_that_an_operator_has_stopped_stay_stopped(switch, declare, stop, m
 def test_every_column_is_moved():
     of_attempts = {"fence_token", "locked_at", "locked_by", "lease_expires", "progress"}
     of_attempts |= {"inspect_until", "inspection", "cancel_end_reason", "cancel_cause_id"}
+    of_attempts |= {"baseline", "baseline_at"}
     left_out = {*of_attempts, "cancel_requested", "is_probe", "claim_order", "epoch"}
     columns = {field.column for field in ActiveJob._meta.fields} - left_out
 

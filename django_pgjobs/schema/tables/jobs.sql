@@ -97,6 +97,9 @@ CREATE TABLE jobs_active (
     -- The end_reason and cause_id that this cancellation will store.
     cancel_end_reason  text,
     cancel_cause_id    bigint,
+    -- The `current` in `progress` from which the attempt's speed is measured, and when it was stored.
+    baseline           double precision,
+    baseline_at        timestamptz,
 
     CONSTRAINT jobs_active_pkey PRIMARY KEY (id),
     CONSTRAINT jobs_active_rules CHECK (

@@ -27,7 +27,15 @@ SET progress = held.progress,
     advanced_at = CASE
         WHEN jobs_active.progress -> 'current' = held.progress -> 'current' THEN jobs_active.advanced_at
         ELSE statement_timestamp()
-    END
+    END,
+    (baseline, baseline_at) = (
+        SELECT CASE WHEN report.continues THEN jobs_active.baseline ELSE (held.progress -> 'current')::float8 END,
+            CASE WHEN report.continues THEN jobs_active.baseline_at ELSE statement_timestamp() END
+        -- Measure again in a new attempt, when the count starts over, and after a zero that may precede a resumption.
+        FROM (
+            SELECT jobs_active.baseline <> 0 AND held.progress -> 'current' >= jobs_active.progress -> 'current' AS continues
+        ) AS report
+    )
 FROM held
 WHERE @is_owned_by(jobs_active, held, %(worker_id)s::text)
 RETURNING jobs_active.fence_token
