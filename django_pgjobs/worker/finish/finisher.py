@@ -239,7 +239,8 @@ class Finisher(ServiceThread):
         aside = [item for item in batch if item[0].job.id in locked]
         if aside:
             self._in_flight.set_aside([attempt for attempt, _ in aside])
-            self.reports.release(attempt for attempt, _ in aside)
+            for attempt, _ in aside:
+                self.reports.release(attempt)
             self._locked += aside
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))

@@ -12,7 +12,7 @@ from __future__ import annotations
 import gc
 import logging
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from queue import SimpleQueue
@@ -35,6 +35,12 @@ _SMALL: Final = 2**14
 
 #: The pools pause when the waiting attempts count for this many bytes.
 _MAX_BYTES: Final = 16 * _LARGE
+
+#: They are woken at this many. If each report woke them, jobs would be written one by one.
+_RESUME_AT: Final = _MAX_BYTES // 2
+
+#: Seconds until they take whatever room there is, before prefetched jobs would count as stuck.
+_RECHECK_EVERY: Final = 0.1
 
 #: Seconds without progress after which the pools go on.
 _STALLED_AFTER: Final = 5.0
@@ -59,11 +65,14 @@ class ReportThread(VitalThread):
 
     def __init__(self) -> None:
         super().__init__(self._serve, name="pgjobs-reports")
-        # Each report, and the attempts to release after it. None marks the end.
-        self._queued = SimpleQueue[tuple[Callable[[], None], list[Attempt]] | None]()
-        self._changed = threading.Condition()
+        # Each report, and the attempt to release after it. None marks the end.
+        self._queued = SimpleQueue[tuple[Callable[[], None], Attempt | None] | None]()
+        self._resumed = threading.Event()
+        self._lock = threading.Lock()
         self._calls: dict[Attempt, _Call] = {}
-        self._size = self._made = self._dropped = self._garbage = 0
+        # Most attempts. These are counted without the lock, at which all slots would line up.
+        self._small: set[Attempt] = set()
+        self._calls_size = self._made = self._dropped = self._garbage = 0
         self._stalls_at = self._collect_at = 0.0
 
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
@@ -72,37 +81,41 @@ class ReportThread(VitalThread):
         if (attempt.report is None and size < _SMALL) or not self.is_alive():
             return
         self._collect_garbage(size)
-        with self._changed:
-            if self._size < _MAX_BYTES:
-                self._stalls_at = monotonic() + _STALLED_AFTER
-            if monotonic() < self._stalls_at:
-                call = self._calls.setdefault(attempt.together[0], _Call())
-                added = min(size + _SMALL, _LARGE - call.size)
-                call.attempts.add(attempt)
-                call.size += added
-                self._size += added
-                return
-        if attempt.report is not None:
-            attempt.report = _abridged_report(attempt)
+        if self._size() < _MAX_BYTES:
+            self._stalls_at = monotonic() + _STALLED_AFTER
+        elif monotonic() >= self._stalls_at:
+            if attempt.report is not None:
+                attempt.report = _abridged_report(attempt)
+            return
+        if size < _SMALL and not attempt.chunk:
+            self._small.add(attempt)
+            return
+        with self._lock:
+            call = self._calls.setdefault(attempt.together[0], _Call())
+            added = min(size + _SMALL, _LARGE - call.size)
+            call.attempts.add(attempt)
+            call.size += added
+            self._calls_size += added
 
-    def release(self, attempts: Iterable[Attempt]) -> None:
-        """Stop counting these attempts."""
-        for attempt in filter(self._is_counted, attempts):
-            with self._changed:
-                call = self._calls[first := attempt.together[0]]
-                call.attempts.remove(attempt)
-                if not call.attempts:
-                    self._size -= self._calls.pop(first).size
-                    self._stalls_at = monotonic() + _STALLED_AFTER
-                    if self._size < _MAX_BYTES:
-                        self._changed.notify_all()
+    def release(self, attempt: Attempt) -> None:
+        """Stop counting an attempt."""
+        if attempt in self._small:
+            self._small.remove(attempt)
+        elif not (self._is_in_call(attempt) and self._leave_call(attempt)):
+            return
+        self._stalls_at = monotonic() + _STALLED_AFTER
+        if not self._resumed.is_set() and self._size() <= _RESUME_AT:
+            self._resumed.set()
 
     def wait_for_room(self, timeout: float) -> bool:
         """Return whether another handler may start, after up to ``timeout`` seconds."""
-        if not self._size or self._has_room():
+        if not (self._small or self._calls) or self._has_room():
             return True
-        with self._changed:
-            return self._changed.wait_for(self._has_room, timeout)
+        self._resumed.clear()
+        # The last release may have come just before that.
+        if not self._has_room():
+            self._resumed.wait(min(timeout, _RECHECK_EVERY))
+        return self._has_room()
 
     def submit(self, attempt: Attempt, stored: EndedJob | None) -> None:
         """Report what was recorded of an attempt, if anything, and release it. Never waits."""
@@ -113,14 +126,14 @@ class ReportThread(VitalThread):
             # A pool that does its own reporting doesn't learn of this.
             make = _abridged_report(attempt)
         if make is None or stored is None:
-            if self._calls:
-                self.release([attempt])
+            if self._small or self._calls:
+                self.release(attempt)
         elif not self.is_alive():
             make(stored)
-        elif self._is_counted(attempt):
-            self._queued.put((partial(make, stored), [attempt]))
+        elif attempt in self._small or self._is_in_call(attempt):
+            self._queued.put((partial(make, stored), attempt))
         elif self._queued.qsize() < _MAX_QUEUED:
-            self._queued.put((partial(make, stored), []))
+            self._queued.put((partial(make, stored), None))
         else:
             self._dropped += 1
 
@@ -133,12 +146,24 @@ class ReportThread(VitalThread):
             # Another shard may have used up the time.
             self.join(max(timeout, 1.0))
 
-    def _has_room(self) -> bool:
-        return self._size < _MAX_BYTES or monotonic() >= self._stalls_at
+    def _size(self) -> int:
+        return self._calls_size + len(self._small) * _SMALL
 
-    def _is_counted(self, attempt: Attempt) -> bool:
+    def _has_room(self) -> bool:
+        return self._size() < _MAX_BYTES or monotonic() >= self._stalls_at
+
+    def _is_in_call(self, attempt: Attempt) -> bool:
         call = self._calls.get(attempt.together[0])
         return call is not None and attempt in call.attempts
+
+    def _leave_call(self, attempt: Attempt) -> bool:
+        """Return whether the attempt was the last of its call, whose memory is then free."""
+        with self._lock:
+            call = self._calls[first := attempt.together[0]]
+            call.attempts.remove(attempt)
+            if not call.attempts:
+                self._calls_size -= self._calls.pop(first).size
+            return not call.attempts
 
     def _collect_garbage(self, size: int) -> None:
         """Free errors and chunks in reference cycles. Python counts objects, and not bytes."""
@@ -153,7 +178,8 @@ class ReportThread(VitalThread):
         while (item := self._queued.get()) is not None:
             make, counted = item
             make()
-            self.release(counted)
+            if counted is not None:
+                self.release(counted)
             del item, make, counted
             self._made += 1
             if dropped := self._dropped - announced:

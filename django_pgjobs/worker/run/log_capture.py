@@ -8,6 +8,7 @@ from ...conf import PgJobsSettings
 from ...definitions.attempts.context import captured_log, running_job, set_captured_log
 from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
+from .reporting import is_report
 
 
 class LogCapture(logging.Handler):
@@ -42,10 +43,12 @@ class LogCapture(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         """Buffer a record if a job logged it."""
-        if self._is_only_handler_of(record.name):
-            _write_to_last_resort(record)
-        context = running_job()
-        if context is None:
+        last = logging.lastResort
+        if last and record.levelno >= last.level and self._is_only_handler_of(record.name):
+            # As logging would if this handler weren't installed.
+            last.handle(record)
+        # An attempt is reported after its log has been stored.
+        if is_report(record) or (context := running_job()) is None:
             return
         log = captured_log(context)
         if log is None:
@@ -69,10 +72,3 @@ class LogCapture(logging.Handler):
                 return False
             logger = logger.parent if logger.propagate else None
         return True
-
-
-def _write_to_last_resort(record: logging.LogRecord) -> None:
-    """Write a record to stderr, as logging would if our handler weren't installed."""
-    last = logging.lastResort
-    if last is not None and record.levelno >= last.level:
-        last.handle(record)

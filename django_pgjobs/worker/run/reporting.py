@@ -15,6 +15,7 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from contextvars import copy_context
+from functools import partial
 from typing import Any, Final
 
 from django.dispatch import Signal
@@ -78,7 +79,7 @@ def prepare_report(
     if reporter:
         with errors_logged(_SENTRY_FAILED):
             variables = reporter.copy_scope(has_failed=outcome.outcome in FAILURES)
-    return lambda stored: variables.run(report, attempt, error, stored)
+    return partial(variables.run, report, attempt, error)
 
 
 def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
@@ -121,6 +122,11 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         exc_info=error if is_error else None,
         extra=extra | _tell_sentry(attempt, error, stored),
     )
+
+
+def is_report(record: logging.LogRecord) -> bool:
+    """Return whether ``report`` has logged this record."""
+    return record.name == logger.name and hasattr(record, "outcome")
 
 
 def is_expected(outcome: AttemptOutcome | None) -> bool:

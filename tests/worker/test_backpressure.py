@@ -1,0 +1,62 @@
+"""What the reports of small, successful jobs cost a worker."""
+
+from __future__ import annotations
+
+import logging
+
+import pytest
+
+from django_pgjobs.definitions.attempts.context import captured_log
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.states import JobStatus
+from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.worker.finish.reports import ReportThread
+from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.log_capture import LogCapture
+from tests.fix_workers import PATIENCE
+from tests.worker.running import run_attempt
+from tests.worker.test_execution import attempt_of
+
+STORED = EndedJob(7, JobStatus.COMPLETED, None)
+
+
+@pytest.fixture
+def finish(caplog):
+    def handler():
+        pass
+
+    def finish():
+        run_attempt(attempt := attempt_of(), registry, DeadlineWatch())
+        return attempt
+
+    caplog.set_level(logging.INFO, "django_pgjobs.worker")
+    registry = Registry()
+    registry.add(JobDefinition(name="tests.job", function=handler))
+    return finish
+
+
+def test_the_pools_pause_until_small_jobs_are_logged(finish, caplog):
+    attempts, reports = [finish() for _ in range(1100)], ReportThread()
+    reports.start()
+    for attempt in attempts:
+        reports.expect(attempt, attempt.outcome)
+    had_room = reports.wait_for_room(0)
+
+    for attempt in attempts:
+        reports.submit(attempt, STORED)
+    reports.stop(timeout=PATIENCE)
+
+    assert not had_room
+    assert reports.wait_for_room(0)
+    assert sum(hasattr(record, "outcome") for record in caplog.records) == 1100
+
+
+def test_a_report_is_not_added_to_the_log_that_is_already_stored(finish, caplog):
+    attempt = finish()
+    logging.getLogger().addHandler(capture := LogCapture(Registry(), "all"))
+    attempt.report(STORED)
+    capture.stop()
+
+    assert "job completed" in caplog.text
+    assert captured_log(attempt.context) is None
