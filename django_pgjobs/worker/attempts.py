@@ -149,11 +149,9 @@ class Attempt:
     @property
     def is_cut_short(self) -> bool:
         """Whether the handler has timed out or was told to stop."""
-        if self.running._is_cut_short:
-            return True
         if not self.chunk:
-            return bool(self.context._stop_reason)
-        return all(one.context._stop_reason for one in self.chunk)
+            return self.context._is_cut_short or bool(self.context._stop_reason)
+        return self.running._is_cut_short or all(one.context._stop_reason for one in self.chunk)
 
     @property
     def is_shielded(self) -> bool:

@@ -51,9 +51,8 @@ class Deadline:
         seconds: The time limit, or None for no limit.
         is_wanted: Returns False if the block has noticed the timeout by itself.
         around: Returns a context manager in which to interrupt the thread with this id.
-        overtime: Postpones the limit.
         afterwards: Callbacks for an ``Alarm``, each with its seconds after the limit. With these,
-            the timer outlasts the block, until ``cancel`` is called.
+            the timer outlasts the block, until ``stop`` is called.
     """
 
     def __init__(
@@ -63,43 +62,48 @@ class Deadline:
         *,
         is_wanted: Callable[[], bool] = lambda: True,
         around: Callable[[int], AbstractContextManager[object]] = nullcontext,
-        overtime: Overtime = NO_OVERTIME,
         afterwards: Sequence[tuple[float, Callable[[], object]]] = (),
     ) -> None:
         self._watch = watch
-        self._seconds = seconds
+        self.seconds = seconds
         self._is_wanted = is_wanted
         self._around = around
         self._lock = threading.Lock()
         self._thread_id: int | None = None
-        self._overtime = overtime
+        self._overtime = NO_OVERTIME
         self._afterwards = afterwards
-        self._at = math.inf
-        self._is_ticking = False
-        self._alarms: list[Alarm] = []
+        self._at = self._rings_at = math.inf
+        self._alarm = Alarm(self._ring)
+        self._later_alarms: list[Alarm] = []
         self.has_passed = False
 
-    def start(self) -> None:
-        """Start the timer, or start it over. Entering the block does this too."""
-        if self._seconds is None:
-            return
-        self._at = monotonic() + self._seconds
-        if not self._is_ticking:
-            self._is_ticking = True
-            self._set(self._at, self._ring)
-
-    def cancel(self) -> None:
-        """Stop the timer."""
+    def start(self, seconds: float, overtime: Overtime) -> None:
+        """Start the timer with a limit that ``overtime`` postpones. The block starts it over."""
         with self._lock:
-            self._is_ticking = False
-            while self._alarms:
-                self._watch.drop(self._alarms.pop())
+            self.seconds, self._overtime = seconds, overtime
+            self._at = monotonic() + seconds
+            self._schedule(self._at)
+
+    def stop(self) -> bool:
+        """Stop the timer. Return whether it may be started again.
+
+        Once its time was up it may not, because an interrupt or a callback can be on its way.
+        """
+        with self._lock:
+            self._at, self._thread_id = math.inf, None
+            if not self._later_alarms:
+                return True
+            for alarm in (self._alarm, *self._later_alarms):
+                self._watch.drop(alarm)
+            return False
 
     @uninterruptible
     def __enter__(self) -> Self:
         with self._lock:
             self._thread_id = threading.get_ident()
-            self.start()
+            if self.seconds is not None:
+                self._at = monotonic() + self.seconds
+                self._schedule(self._at)
         return self
 
     @uninterruptible
@@ -109,22 +113,24 @@ class Deadline:
         if self.has_passed:
             _interrupted.pop(threading.get_ident(), None)
         if not self._afterwards:
-            self.cancel()
+            self._watch.drop(self._alarm)
 
-    def _set(self, at: float, callback: Callable[[], object]) -> None:
-        self._alarms.append(alarm := Alarm(callback))
-        self._watch.add(at, alarm)
+    def _schedule(self, at: float) -> None:
+        # An alarm that rings too early sets itself again, so most starts leave the watch alone.
+        if at < self._rings_at:
+            self._rings_at = at
+            self._watch.add(at, self._alarm)
 
     def _ring(self) -> None:
         with self._lock:
-            if not self._is_ticking:
-                return
+            self._rings_at = math.inf
             if (at := self._at + self._overtime.seconds) > monotonic():
-                self._watch.add(at, self._alarms[-1])
+                self._schedule(at)
                 return
-            self._is_ticking = False
+            self._at = math.inf
             for delay, callback in self._afterwards:
-                self._set(at + delay, callback)
+                self._later_alarms.append(alarm := Alarm(callback))
+                self._watch.add(at + delay, alarm)
         self.expire()
 
     def expire(self) -> None:
@@ -169,8 +175,8 @@ class Expirable(Protocol):
 class DeadlineWatch:
     """A timer thread that expires deadlines. It starts when the first one is added.
 
-    Nearly every attempt adds a deadline and drops it, so those are single dictionary operations
-    without a lock. The thread looks through all deadlines, which are about one for each slot.
+    Adding and dropping a deadline are single dictionary operations without a lock. The thread
+    looks through all deadlines, which are about one for each slot.
     """
 
     def __init__(self) -> None:

@@ -46,7 +46,6 @@ from ...definitions.registry import Registry
 from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ..attempts import Attempt
 from ..capacity import RunTime
-from ..watchdog import run_aside
 from .atomic import run_atomically
 from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Deadline, DeadlineWatch, explain_timeout
@@ -58,9 +57,10 @@ from .handler_call import acall, call
 from .interrupts import release_logging_locks
 from .leftovers import aend_leftovers, end_leftovers
 from .other_threads import note_job
-from .programs import kill_programs, track_programs, waits_ended
+from .programs import track_programs
 from .reporting import asend, send, sentry_scope
 from .starts import begin, needing_start, record_starts
+from .timers import SlotTimer
 
 #: The attempts that share one handler call. The first one represents them in the pool.
 Chunk = Sequence[Attempt]
@@ -132,6 +132,7 @@ class Execution(_Driver):
     watch: DeadlineWatch
     grace: timedelta
     on_overdue: Callable[[Attempt], None] = lambda attempt: None
+    _idle_timers: list[SlotTimer] = field(default_factory=list, init=False)
 
     def run(self, first: Attempt) -> None:
         """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
@@ -140,18 +141,23 @@ class Execution(_Driver):
             return
         timeout = _prepare_timeout(definition, chunk)
         refresh_connections()
-        deadline = None if timeout is None else self._start_deadline(first, timeout)
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
-        copy_context().run(self._run, definition, chunk, deadline)
-        if deadline is not None:
-            deadline.cancel()
+        variables = copy_context()
+        if len(variables):
+            # One of them may be the decimal context, which is changed in place.
+            variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
+        if timeout is None:
+            variables.run(self._run, definition, chunk, None)
+        else:
+            timer = self._take_timer()
+            variables.run(self._run, definition, chunk, timer.start(first, timeout))
+            if timer.stop():
+                self._idle_timers.append(timer)
         clean_connections()
         for attempt in chunk:
             attempt.submit()
 
     def _run(self, definition: JobDefinition, chunk: Chunk, deadline: Deadline | None) -> None:
-        # The decimal context is changed in place, so a copy of the variables would share it.
-        decimal.setcontext(decimal.getcontext().copy())
         first, result = chunk[0], None
         with sentry_scope(definition, first):
             try:
@@ -186,9 +192,9 @@ class Execution(_Driver):
         context, chain = ready[0].context, self.chain
         try:
             # An async handler's timeout is enforced by its event loop: see acall().
-            if not (deadline and (timeout := definition.effective_timeout)) or definition.is_async:
+            if not (deadline and deadline.seconds) or definition.is_async:
                 return call(definition, context) if chain is None else chain(context)
-            context._expires_at = monotonic() + timeout.total_seconds()
+            context._expires_at = monotonic() + deadline.seconds
             try:
                 with deadline:
                     return call(definition, context) if chain is None else chain(context)
@@ -211,23 +217,11 @@ class Execution(_Driver):
         self._decide(chunk, result, error)
         send_signals(chunk)
 
-    def _start_deadline(self, first: Attempt, timeout: timedelta) -> Deadline:
-        """Start the attempt's timer, which also notices a signal receiver that hangs."""
-        grace = self.grace.total_seconds()
-        deadline = Deadline(
-            self.watch,
-            timeout.total_seconds(),
-            is_wanted=lambda: not first.running._is_cut_short,
-            around=lambda thread_id: waits_ended(first.running),
-            overtime=first.context._overtime,
-            afterwards=(
-                # This frees a handler that only waits for a program.
-                (grace / 2, lambda: run_aside(kill_programs, first.running)),
-                (grace, lambda: run_aside(self.on_overdue, first)),
-            ),
-        )
-        deadline.start()
-        return deadline
+    def _take_timer(self) -> SlotTimer:
+        try:
+            return self._idle_timers.pop()
+        except IndexError:
+            return SlotTimer(self.watch, self.grace.total_seconds(), self.on_overdue)
 
 
 class AsyncExecution(_Driver):
@@ -291,13 +285,16 @@ class AsyncExecution(_Driver):
             await end_calls(chunk[0].running)
 
 
-def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> timedelta | None:
-    """Return the call's timeout, and let progress extend it if the definition allows that."""
-    if (timeout := definition.effective_timeout) and definition.progress_extends_timeout:
-        overtime = Overtime(timeout.total_seconds())
+def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
+    """Return the call's timeout in seconds, and let progress extend it if the job allows that."""
+    if (timeout := definition.effective_timeout) is None:
+        return None
+    seconds = timeout.total_seconds()
+    if definition.progress_extends_timeout:
+        overtime = Overtime(seconds)
         for attempt in chunk:
             attempt.context._overtime = overtime
-    return timeout
+    return seconds
 
 
 def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
