@@ -25,6 +25,7 @@ from ...conf import get_settings
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
 from ...definitions.steps.branches import call_wrapper
+from ...definitions.steps.records import bind_to_step
 from ..watchdog import VitalThread, frames_of_thread, run_aside
 from .interrupts import Interrupt, deferred_raise
 from .origins import Origin, current_branch
@@ -134,7 +135,8 @@ async def await_haltable(job: JobContext, awaitable: Awaitable[Any]) -> Any:
 
 def haltable(call: Callable[[], Any]) -> Callable[[], Any]:
     """Wrap a call that the running job, if there is one, passes to another thread."""
-    return call if (job := running_job()) is None else partial(_call_in, Haltable(job), call)
+    job = running_job()
+    return call if job is None else bind_to_step(partial(_call_in, Haltable(job), call))
 
 
 def _call_in(block: Haltable, call: Callable[[], Any]) -> Any:
