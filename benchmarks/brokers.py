@@ -19,6 +19,7 @@ from django.test import override_settings
 from django_pgjobs import enqueue_many
 from django_pgjobs.celery import send
 from django_pgjobs.store.connections.sessions import connect
+from tools.recommended import RECOMMENDED
 
 from .context import Context
 from .database import our_database
@@ -83,7 +84,7 @@ def _measure_callers(context: Context) -> None:
     times: dict[str, list[float]] = {name: [] for name in ways}
     # Callers never connect to it.
     target = {"BACKEND": "django_pgjobs.outbox.message_queues.MessageQueue", "URL": "amqp://"}
-    with override_settings(PGJOBS={"OUTBOX": {"events": target}}):
+    with override_settings(PGJOBS={**RECOMMENDED, "OUTBOX": {"events": target}}):
         for number in range(context.pick(2_000, 200)):
             for name, also in ways.items():
                 began = perf_counter()
@@ -106,7 +107,7 @@ def _relay_rates(
         events = count // context.pick(1, 5)
         clear(connection)
         connection.execute("TRUNCATE job_places, job_seats")
-        with override_settings(PGJOBS=settings):
+        with override_settings(PGJOBS={**RECOMMENDED, **settings}):
             enqueue_many(
                 new_event("orders.placed", {"order_id": number}, to="events", key=key_of(number))
                 for number in range(events)
@@ -129,7 +130,7 @@ def _measure_lane(context: Context, connection: psycopg.Connection[Any], url: st
     for way, settings, consumer in (("PostgreSQL", {}, worker()), ("fast lane", lane, celery)):
         clear(connection)
         ((before,),) = connection.execute("SELECT pg_current_wal_lsn()")
-        with override_settings(PGJOBS=settings):
+        with override_settings(PGJOBS={**RECOMMENDED, **settings}):
             for _ in range(jobs):
                 send(nothing.prepare())
         with consumer:

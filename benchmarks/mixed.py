@@ -15,8 +15,6 @@ from typing import Final, NamedTuple
 
 import psycopg
 
-from tools.recommended import RECOMMENDED
-
 from .celery_tasks import redis
 from .context import Context
 from .database import our_database
@@ -79,7 +77,6 @@ def run(context: Context) -> None:
 def _peers(stack: ExitStack, context: Context) -> Iterator[Peer]:
     steady = {"BENCHMARK_STEADY": "1"}
     settings = {
-        **RECOMMENDED,
         "PROCESS_CONCURRENCY": _PROCESSES,
         "JOB_MODULES": ["benchmarks.peers.adapters.mixed_jobs"],
     }
@@ -137,7 +134,7 @@ def _measure_backfill(context: Context) -> None:
         ways = {}
         for name, is_fair in (("off", False), ("on", True)):
             url = stack.enter_context(our_database(context.server_url, f"mixed_{name}"))
-            child = stack.enter_context(worker(settings={**RECOMMENDED, "FAIR_NAMES": is_fair}))
+            child = stack.enter_context(worker(settings={"FAIR_NAMES": is_fair}))
             ways[name] = stack.enter_context(time_sliced(child, url))
         rates = take_turns(ways, context.pick(40, 3))
     for name, values in rates.items():

@@ -1,6 +1,7 @@
 """``revisions``: regression check of the working tree against another commit, in turns.
 
-Each side has its own database, with its own schema, and its own processes.
+Each side has its own database, with its own schema, and its own processes. Both have bare
+settings, because an older commit may not know the recommended ones.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ class Side:
         variables = {
             "DATABASE_URL": url,
             "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
+            "BENCHMARK_BARE": "1",
             VARIABLE: f"{stack.enter_context(TemporaryDirectory())}/waits",
         }
         start = partial(running, environment=variables, checkout=checkout)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import environ
 
+from tools.recommended import RECOMMENDED
+
 env = environ.Env()
 
 SECRET_KEY = "for-benchmarks-only"  # noqa: S105
@@ -20,8 +22,10 @@ INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
 ROOT_URLCONF = "benchmarks.urls"
 
 PGJOBS = env.json("BENCHMARK_PGJOBS", default={})
+if not env.bool("BENCHMARK_BARE", default=False):
+    PGJOBS = {**RECOMMENDED, **PGJOBS}
 
-# Like the other queues, don't log each job: the log line costs as much as the job.
+# Like the other queues, don't log each job. The benchmark `recommended` measures what that costs.
 LOGGING = {
     "version": 1,
     "loggers": {"django_pgjobs": {"level": env("BENCHMARK_LOG_LEVEL", default="WARNING")}},

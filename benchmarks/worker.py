@@ -11,7 +11,7 @@ from random import Random
 from statistics import median
 from tempfile import TemporaryDirectory
 from time import monotonic, sleep
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import psycopg
 
@@ -25,10 +25,10 @@ from .processes import python, running
 from .report import percentile
 from .rows import analyze, clear, fill
 
-#: Options of the command, and keys of PGJOBS that differ from their defaults. Where the name
-#: starts with "async", jobs are coroutine functions.
+#: Options of the command, and keys of PGJOBS that differ from the recommended ones. Where the
+#: name starts with "async", jobs are coroutine functions.
 VARIANTS: Final[Sequence[tuple[str, Sequence[str], dict[str, Any]]]] = (
-    ("defaults", (), {}),
+    ("recommended", (), {}),
     ("1 thread", ("--concurrency=1",), {}),
     ("batch 100", (), {"CLAIM_BATCH_SIZE": 100}),
     ("async", (), {}),
@@ -108,6 +108,8 @@ def worker(
     log_level: str = "WARNING",
     conn_max_age: int | None = None,
     url: str | None = None,
+    is_bare: bool = False,
+    log: IO[str] | None = None,
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
@@ -119,10 +121,13 @@ def worker(
         log_level: of its log.
         conn_max_age: Django's setting.
         url: replaces DATABASE_URL.
+        is_bare: leave out the recommended settings.
+        log: file for its output.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
         "BENCHMARK_PGJOBS": json.dumps(settings or {}),
+        "BENCHMARK_BARE": json.dumps(is_bare),
         "BENCHMARK_LOG_LEVEL": log_level,
         "BENCHMARK_CONN_MAX_AGE": json.dumps(conn_max_age),
         VARIABLE: str(waits or ""),
@@ -130,7 +135,7 @@ def worker(
     if url:
         environment["DATABASE_URL"] = url
     command = python(*program, "pgjobs_worker", *options)
-    with running(command, environment=environment) as child:
+    with running(command, environment=environment, output=log) as child:
         yield child
 
 

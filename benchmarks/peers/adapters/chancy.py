@@ -16,7 +16,7 @@ CONCURRENCY = 100
 
 # It logs every job at INFO.
 quiet = logging.getLogger("chancy.benchmark")
-quiet.setLevel(logging.ERROR)
+quiet.setLevel(logging.WARNING)
 
 application = Application(url(), log=quiet)
 queue = Queue(

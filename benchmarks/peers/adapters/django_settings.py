@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from typing import Any
 from urllib.parse import urlsplit
+
+# Every queue logs at WARNING. LOGGING is not enough: a worker command may set its own level.
+logging.disable(logging.INFO)
 
 peer = os.environ["BENCHMARK_PEER"]
 parts = urlsplit(os.environ["DATABASE_URL"])
