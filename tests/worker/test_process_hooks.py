@@ -24,11 +24,9 @@ def _forget_hooks():
 
 def add_hook(processes, *, failing_calls, **settings):
     """Give the processes a hook. Return a file that gets a character for each call."""
-    environment, calls = processes.environment, processes.folder / "calls"
-    settings |= json.loads(environment.get("PGJOBS_TEST_SETTINGS", "{}"))
-    settings["JOB_MODULES"] = [*settings.get("JOB_MODULES", []), "tests.worker.hooked"]
-    environment.update(
-        PGJOBS_TEST_SETTINGS=json.dumps(settings),
+    calls = processes.folder / "calls"
+    processes.environment.update(
+        PGJOBS_TEST_SETTINGS=json.dumps({"JOB_MODULES": ["tests.worker.hooked"], **settings}),
         HOOK_CALLS=str(calls),
         HOOK_FAILURES=failing_calls,
     )
@@ -75,8 +73,10 @@ def test_a_hook_must_be_a_plain_function_without_arguments(hook):
 
 @pytest.mark.process
 @pytest.mark.slow
-def test_workers_and_children_run_jobs_only_after_their_hooks(processes):
-    add_hook(processes, failing_calls="1 3", PROCESS_MAX_JOBS=2)
+# The third call is that of the first child.
+@pytest.mark.parametrize("failing", ["1", pytest.param("1 3", marks=pytest.mark.thorough)])
+def test_workers_and_children_run_jobs_only_after_their_hooks(processes, failing):
+    add_hook(processes, failing_calls=failing, PROCESS_MAX_JOBS=2)
     names = ("in_thread", "in_process", "manage.shell", "in_process")
     ids = [processes.value("SELECT pgjobs_enqueue(%s, max_attempts => 1)", one) for one in names]
 

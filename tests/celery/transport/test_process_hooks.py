@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 def test_a_task_is_requeued_until_the_hook_of_its_child_succeeds(app, processes, start):
     calls = add_hook(processes, failing_calls="1 2")
-    worker = start("--concurrency=1")
+    worker = start("--concurrency=1", JOB_MODULES=["tests.worker.hooked"])
     wait_until(lambda: "no model" in worker.output(), "the hook fails")
 
     result = tasks.add.delay(1, 2)
