@@ -5,6 +5,7 @@ from __future__ import annotations
 from subprocess import CalledProcessError, TimeoutExpired
 
 import pytest
+from django.urls import reverse
 
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import CompletedJob
@@ -44,6 +45,15 @@ def test_the_end_of_stderr_is_shown_and_splits_no_error_group(error_of):
     assert len({job.fingerprint for job in CompletedJob.objects.all()}) == 1
 
 
+def test_the_page_keeps_the_lines_of_stderr_out_of_its_heading(error_of, admin_client):
+    error_of(failure("<one>\ntwo"))
+    url = reverse("admin:django_pgjobs_completedjob_change", args=[CompletedJob.objects.get().id])
+
+    page = admin_client.get(url, follow=True).content.decode()
+
+    assert "<pre>stderr: &lt;one&gt;\ntwo\n</pre>" in page
+
+
 def test_a_cause_counts_unless_it_is_suppressed(error_of):
     error = RuntimeError("no preview")
     error.__context__ = TimeoutExpired("convert", 1, stderr=b"bad page")
@@ -77,3 +87,14 @@ def test_an_encrypted_job_stores_no_stderr(error_of, settings):
     settings.PGJOBS = {"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}
 
     assert error_of(failure("a.pdf")) == str(failure(None))
+
+
+def test_a_job_with_redacted_arguments_stores_no_stderr(declare):
+    @declare(redact=["text"])
+    def sends(text):
+        raise failure(text)
+
+    job = sends.enqueue("Dear customer")
+    run_jobs(raise_errors=False)
+
+    assert job.error == str(failure(None))

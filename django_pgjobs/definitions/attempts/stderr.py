@@ -6,6 +6,7 @@ from subprocess import CalledProcessError, TimeoutExpired
 from typing import Final
 
 from ..arguments.masking import mask_text
+from ..registry import registry
 from ..steps.values import is_encrypted
 from .context import JobContext
 from .errors import MAX_MESSAGE, chain_of, message_of, storable
@@ -18,12 +19,17 @@ _MASKED: Final = 16_000
 def message_with_stderr(error: BaseException, context: JobContext) -> str:
     """Return an error's message, and the stderr of the program that caused it, if any."""
     message, stderr = message_of(error), _find_stderr(error)
-    # Programs quote their input, and errors are stored in plain text.
-    if stderr in message or context._has_encrypted or is_encrypted(context.name):  # noqa: SLF001
+    if stderr in message or _has_private_arguments(context):
         return message
     stderr = mask_text(stderr)
     cut = "…" if len(stderr) > _KEPT else ""
     return storable(f"{message}\nstderr: {cut}{stderr[-_KEPT:]}", MAX_MESSAGE)
+
+
+def _has_private_arguments(context: JobContext) -> bool:
+    # Programs quote their input, and errors are stored and shown in plain text.
+    is_redacted = (definition := registry.peek(context.name)) and definition.redact
+    return bool(is_redacted or context._has_encrypted or is_encrypted(context.name))  # noqa: SLF001
 
 
 def _find_stderr(error: BaseException) -> str:
