@@ -225,13 +225,14 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     )
     count = counted(jobs.jobs, has_more=jobs.has_more)
     error = error_name(jobs.error_class, jobs.fingerprint)
+    advice = _advice_on_dead_jobs(jobs)
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
         in_release(latest.release) if latest else "",
-        *_advice_on_dead_jobs(jobs),
+        *advice,
         kind=Kind.DEAD_JOBS,
         key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
         message=latest.message if latest else "",
@@ -243,6 +244,8 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         age=jobs.first_age,
         size=jobs.jobs,
         last_age=jobs.last_age,
+        job_name=jobs.job_name,
+        advice=advice[0] if jobs.is_redrivable else "",
     )
 
 
