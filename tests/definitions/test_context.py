@@ -13,7 +13,7 @@ from django_pgjobs.definitions.attempts.logs import AttemptLog
 FOR_HANDLERS = {
     *("id", "uid", "name", "queue", "priority", "tenant_id", "worker_id", "database"),
     *("attempt", "max_attempts", "claims", "arguments", "payload_version", "meta"),
-    *("is_cancelled", "is_stopping", "time_left", "progress", "write"),
+    *("is_cancelled", "is_stopping", "time_left", "progress", "write", "flush", "discard_output"),
     *("cursor", "acursor", "save_cursor", "asave_cursor"),
     *("slot", "batch", "parents", "aparents"),
     *("step", "sleep", "receive", "wait_for_job", "wait_for_batch"),
