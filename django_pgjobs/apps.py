@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from types import ModuleType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from django.apps import AppConfig
 from django.conf import global_settings
@@ -18,6 +18,9 @@ from django.db.models.signals import post_migrate, pre_migrate
 from django.utils.translation import gettext_lazy as _
 
 from .conf import PgJobsSettings, get_settings, get_shards
+
+if TYPE_CHECKING:
+    from .definitions.definition import JobDefinition
 
 
 class PgJobsConfig(AppConfig):
@@ -56,6 +59,7 @@ class PgJobsConfig(AppConfig):
         settings = _settings_or_defaults()
         registry.discoverer = discover
         registry.finders.append(partial(find_definition, registry))
+        registry.finders.insert(0, _find_email_job)
         loading.add_scheme()
         if settings.import_jobs_early:
             discovery.import_job_modules(settings.job_modules)
@@ -65,6 +69,15 @@ class PgJobsConfig(AppConfig):
             from .outbox import jobs  # noqa: F401, PLC0415
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
+
+
+def _find_email_job(name: str) -> JobDefinition | None:
+    """Load it on demand, so that queued email is delivered even after a change of backend."""
+    if name != "django_pgjobs.mail.send_email":
+        return None
+    from .mail import send_email  # noqa: PLC0415
+
+    return send_email.definition
 
 
 def _uses_tasks() -> bool:

@@ -48,12 +48,14 @@ def _send_email(alert: Alert) -> None:
     title, body = _wording(alert)
     # shorten() also removes line breaks, which a header must not have.
     subject = shorten(title, _LONGEST_SUBJECT, placeholder=" …")
-    EmailMessage(
+    message = EmailMessage(
         f"{project.EMAIL_SUBJECT_PREFIX}{subject} ({alert.site})",
         f"{title}\n\n{body}\n\n{alert.url or alert.site}\n",
         project.SERVER_EMAIL,
         get_settings().alert_emails,
-    ).send()
+    )
+    message.bypass_queue = True  # type: ignore[attr-defined]
+    message.send()
 
 
 def _post_webhook(alert: Alert) -> None:

@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final
 
-from django.db.models import Model, QuerySet
+from django.db.models import QuerySet
 from django.http import StreamingHttpResponse
 
+from ...definitions.arguments.masking import redact_arguments
 from ...models import BulkAct
 
 #: The maximum number of rows in a file.
@@ -100,8 +101,10 @@ def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str
         yield writer.writerow([_text(row, column) for column in columns])
 
 
-def _text(row: Model, column: str) -> Any:
+def _text(row: Any, column: str) -> Any:
     value = getattr(row, "small_payload" if column == "payload" else column, None)
+    if column == "payload":
+        value = redact_arguments(row.job_name, value)
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)
     if not isinstance(value, str):

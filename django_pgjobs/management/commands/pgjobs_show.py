@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
-from ...definitions.arguments.masking import mask, mask_arguments
+from ...definitions.arguments.masking import mask, mask_arguments, redact_arguments
 from ...definitions.arguments.old_workers import unguard_result, unguard_value
 from ...definitions.attempts.sealing import RESULT, show_log
 from ...exceptions import OperationError
@@ -115,6 +115,7 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
+    details["payload"] = redact_arguments(job.job_name, job.payload)
     details["result"] = unguard_result(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
     if (task_id := task_id_of(job.meta)) is None:

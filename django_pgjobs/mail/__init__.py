@@ -1,0 +1,8 @@
+"""An email backend that sends Django's mail through the queue."""
+
+from __future__ import annotations
+
+from .backend import EmailBackend
+from .delivery import MessageRejected, send_email
+
+__all__ = ["EmailBackend", "MessageRejected", "send_email"]

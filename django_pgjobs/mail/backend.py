@@ -1,0 +1,138 @@
+"""The email backend, which decides what to enqueue and what to send at once."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from contextvars import copy_context
+from traceback import walk_stack
+from typing import Any
+
+import django
+from django.conf import settings
+from django.core import mail
+from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperation
+from django.core.mail import EmailMessage
+from django.core.mail.backends import smtp
+from django.core.mail.backends.base import BaseEmailBackend
+from django.db import Error as DatabaseError
+from django.db import connections, transaction
+from django.views.decorators.debug import sensitive_variables
+
+from .. import PreparedJob, enqueue_many
+from ..conf import get_settings
+from ..exceptions import EnqueueError
+from .delivery import create_backend, send_email
+from .serialization import StoredMessage, serialize
+
+logger = logging.getLogger("django_pgjobs")
+
+
+class EmailBackend(BaseEmailBackend):
+    """Enqueues a job for each message, in the current transaction.
+
+    Args:
+        fail_silently: log a failure to enqueue, instead of raising it.
+        using: with ``MAILERS``, the alias of the mailer that delivers.
+        **options: arguments for the real backend. They may be credentials, which are never
+            stored, so this connection then sends its messages directly.
+    """
+
+    def __init__(
+        self, fail_silently: bool = False, *, using: str | None = None, **options: Any
+    ) -> None:
+        # For a mailer, Django rejects unknown OPTIONS, but not the arguments of get_connection().
+        super().__init__(**(options if "alias" in options else {}))
+        self.fail_silently = fail_silently
+        self._using = using
+        self._options = {
+            name: value
+            for name, value in options.items()
+            if value is not None and name != "alias" and not name.startswith("_")
+        }
+
+    def create_real_backend(self) -> Any:
+        """Return a new instance of the backend that delivers."""
+        return create_backend(self._using, **self._options)
+
+    @sensitive_variables()
+    def send_messages(self, email_messages: Iterable[EmailMessage]) -> int:
+        """Return the number of messages that were enqueued or sent."""
+        backend, is_logging = self.create_real_backend(), _is_logging()
+        direct: list[EmailMessage] = []
+        queued: list[EmailMessage] = []
+        for message in email_messages or ():
+            if isinstance(message, StoredMessage):
+                raise ImproperlyConfigured(
+                    "The real email backend passed a message back to the queue. Make it deliver."
+                )
+            if message.recipients():
+                is_direct = is_logging or self._options or _bypasses_queue(message)
+                (direct if is_direct else queued).append(message)
+        count = self._enqueue(queued, backend) if queued else 0
+        if self.fail_silently or is_logging:
+            backend.fail_silently = True
+        return count + int((direct and backend.send_messages(direct)) or 0)
+
+    def _enqueue(self, messages: list[EmailMessage], backend: Any) -> int:
+        try:
+            jobs = [self._prepare(message, backend) for message in messages]
+            try:
+                self._insert(jobs)
+            except SynchronousOnlyOperation:
+                # Django's own backends work in an event loop, where there is no transaction.
+                with ThreadPoolExecutor(1) as thread:
+                    inserted = thread.submit(copy_context().run, self._insert, jobs)
+                    thread.submit(connections.close_all)
+                inserted.result()
+        except (DatabaseError, EnqueueError):
+            if not self.fail_silently:
+                raise
+            logger.exception("Could not enqueue %d email(s)", len(messages))
+            return 0
+        return len(jobs)
+
+    def _insert(self, jobs: list[PreparedJob]) -> None:
+        # A silenced error must leave the caller's transaction usable.
+        with transaction.atomic(get_settings().database) if self.fail_silently else nullcontext():
+            enqueue_many(jobs)
+
+    def _prepare(self, message: EmailMessage, backend: Any) -> PreparedJob:
+        mime = message.message()
+        if isinstance(backend, smtp.EmailBackend):
+            _check_envelope(message, backend)
+        return send_email.using(queue=get_settings().email_queue).prepare(
+            recipients=[str(one) for one in message.recipients()],
+            senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
+            message_id=str(mime.get("Message-ID", "")),
+            mailer=self._using,
+            content=serialize(message, mime.as_bytes()),
+        )
+
+
+def _check_envelope(message: EmailMessage, backend: Any) -> None:
+    """Raise the ValueError that the SMTP backend would. Rendering doesn't check Bcc."""
+    for address in (message.from_email, *message.recipients()):
+        if django.VERSION >= (6, 0):
+            backend.prep_address(address)
+        else:
+            mail.message.sanitize_address(address, message.encoding or settings.DEFAULT_CHARSET)
+
+
+def _bypasses_queue(message: EmailMessage) -> bool:
+    """Return whether a message asks to, or comes from ``mail_admins()``."""
+    admins = [one[-1] if isinstance(one, list | tuple) else one for one in settings.ADMINS]
+    return getattr(message, "bypass_queue", False) or (
+        message.recipients() == admins
+        and message.from_email == settings.SERVER_EMAIL
+        and str(message.subject).startswith(str(settings.EMAIL_SUBJECT_PREFIX))
+    )
+
+
+def _is_logging() -> bool:
+    """Return whether a log handler is sending. Queued, each failed delivery would add an email."""
+    frames = walk_stack(inspect.currentframe())
+    return any(frame.f_code is logging.Handler.handle.__code__ for frame, _ in frames)

@@ -1,0 +1,204 @@
+"""Store an email as text, without pickle.
+
+SMTP backends send the result of ``message()``, which a subclass may override, and API backends
+read the attributes. So both are stored. An attribute refers to the MIME data where that has its
+content, so that an attachment takes up room only once.
+"""
+
+from __future__ import annotations
+
+import email.message
+import email.policy
+import json
+import zlib
+from base64 import b64decode, b64encode, encodebytes
+from collections.abc import Mapping
+from copy import copy
+from datetime import date, datetime, time
+from decimal import Decimal
+from email.header import Header
+from email.headerregistry import Address
+from email.mime.base import MIMEBase
+from typing import Any, Final
+from uuid import UUID
+
+import django
+from django.core.mail import (
+    EmailAlternative,
+    EmailAttachment,
+    EmailMessage,
+    EmailMultiAlternatives,
+)
+from django.utils import timezone
+from django.utils.functional import Promise
+
+from ..exceptions import InvalidPayload
+
+#: The attributes that Django renders.
+_RENDERED: Final = (
+    *("subject", "body", "from_email", "to", "cc", "bcc", "reply_to", "extra_headers"),
+    *("attachments", "alternatives", "content_subtype"),
+)
+_OF_ANYMAIL: Final = (
+    *(
+        "envelope_sender",
+        "esp_extra",
+        "metadata",
+        "send_at",
+        "tags",
+        "template_id",
+        "track_clicks",
+    ),
+    *("track_opens", "merge_data", "merge_global_data", "merge_headers", "merge_metadata"),
+)
+_PARSERS: Final[dict[str, Any]] = {
+    "datetime": datetime.fromisoformat,
+    "date": date.fromisoformat,
+    "Decimal": Decimal,
+    "UUID": UUID,
+    "bytes": b64decode,
+}
+
+#: Shorter text isn't worth a search in the MIME data.
+_LONG_TEXT: Final = 10_000
+
+
+class _LegacyMIME(MIMEBase):
+    """Parsed MIME data with the interface that backends expect in Django 5.2."""
+
+    def __init__(self, policy: Any = email.policy.compat32) -> None:
+        email.message.Message.__init__(self, policy)
+
+    def as_bytes(self, unixfrom: bool = False, policy: Any = None, linesep: str = "\n") -> bytes:
+        return super().as_bytes(unixfrom, policy or self.policy.clone(linesep=linesep))
+
+
+class StoredMessage(EmailMultiAlternatives):
+    """A message as its sender rendered it, unless a backend changes it, as one for staging may."""
+
+    def __init__(self, content: str) -> None:
+        super().__init__()
+        head, _, self._mime = zlib.decompress(b64decode(content)).partition(b"\n")
+        stored = json.loads(head)
+        self._recipients = _decode(stored["recipients"], self._mime)
+        fields = {name: _decode(one, self._mime) for name, one in stored["attributes"].items()}
+        fields["alternatives"] = [EmailAlternative(*one) for one in fields.get("alternatives", ())]
+        fields["attachments"] = [
+            EmailAttachment(*one) if isinstance(one, tuple) and len(one) == 3 else one  # noqa: PLR2004
+            for one in fields["attachments"]
+        ]
+        vars(self).update(fields)
+        self._original = {name: copy(fields[name]) for name in _RENDERED}
+
+    def _has_changed(self, *names: str) -> bool:
+        return any(getattr(self, name) != self._original[name] for name in names)
+
+    def recipients(self) -> list[str]:
+        """Return the addresses to deliver to."""
+        is_redirected = self._has_changed("to", "cc", "bcc")
+        return super().recipients() if is_redirected else list(self._recipients)
+
+    def message(self, **options: Any) -> Any:
+        """Return the MIME message, which has the same Message-ID in every attempt."""
+        stored = _parse(self._mime, is_legacy=django.VERSION < (6, 0), **options)
+        if not self._has_changed(*_RENDERED):
+            return stored
+        changed = super().message(**options)
+        if stored["Message-ID"]:
+            changed.replace_header("Message-ID", stored["Message-ID"].strip())
+        return changed
+
+
+def serialize(message: EmailMessage, mime: bytes) -> str:
+    """Return the text for a ``StoredMessage``, or raise InvalidPayload."""
+    required, attributes = (*_RENDERED, *_OF_ANYMAIL), {}
+    for name in dict.fromkeys([*required, "encoding", *vars(message)]):
+        if name.startswith("_") or name == "connection" or not hasattr(message, name):
+            continue
+        value = getattr(message, name)
+        try:
+            attributes[name] = _encode(_aware(value) if name == "send_at" else value, mime)
+        except (TypeError, RecursionError) as error:
+            # Others are a subclass's own, such as the request. Anymail's UNSET is a class.
+            if name in required and not isinstance(value, type):
+                problem = f"The email's {name} can't be queued: {error}. Use plain data."
+                raise InvalidPayload(problem, argument=name) from None
+    head = json.dumps(
+        {"attributes": attributes, "recipients": _encode(message.recipients(), mime)}
+    )
+    return b64encode(zlib.compress(head.encode() + b"\n" + mime, level=1)).decode()
+
+
+def _aware(when: Any) -> Any:
+    """Apply the sender's time zone, where Anymail would apply the worker's."""
+    if isinstance(when, date) and not isinstance(when, datetime):
+        when = datetime.combine(when, time.min)
+    return timezone.make_aware(when) if isinstance(when, datetime) and not when.tzinfo else when
+
+
+def _encode(value: Any, mime: bytes) -> Any:
+    """Return a JSON scalar, or a list that starts with the name of a type."""
+    match value:
+        case str() if len(value) > _LONG_TEXT:
+            return ["str", _encode(value.encode(errors="surrogatepass"), mime)]
+        case None | str() | int() | float():
+            return value
+        case bytes() | bytearray() | memoryview():
+            return _encode_bytes(bytes(value), mime)
+        case list() | tuple() | set() | frozenset():
+            kind = "tuple" if isinstance(value, tuple) else "list"
+            return [kind, *(_encode(item, mime) for item in value)]
+        case Mapping():
+            return ["dict", *(_encode(item, mime) for item in value.items())]
+    return _encode_object(value, mime)
+
+
+def _encode_object(value: Any, mime: bytes) -> Any:
+    match value:
+        case Promise() | Header() | Address():
+            return str(value)
+        case EmailMessage():
+            return _encode(value.message(), mime)
+        case email.message.Message():
+            is_legacy = not isinstance(value, email.message.MIMEPart)
+            return ["mime", is_legacy, _encode_bytes(value.as_bytes(), mime)]
+    for base in type(value).__mro__:
+        if base.__name__ in _PARSERS:
+            return [base.__name__, str(value)]
+    raise TypeError(f"it contains a {type(value).__name__}")
+
+
+def _encode_bytes(data: bytes, mime: bytes) -> list[Any]:
+    if (start := mime.find(data)) >= 0:
+        return ["slice", start, start + len(data)]
+    if (start := mime.find(encoded := encodebytes(data))) >= 0:
+        return ["bytes", ["slice", start, start + len(encoded)]]
+    # The headers of a MIME part may be rendered differently each time.
+    head, blank, body = data.partition(b"\n\n")
+    if body and body in mime:
+        return ["joined", ["bytes", b64encode(head + blank).decode()], _encode_bytes(body, mime)]
+    return ["bytes", b64encode(data).decode()]
+
+
+def _decode(value: Any, mime: bytes) -> Any:
+    if not isinstance(value, list):
+        return value
+    kind, *items = (_decode(item, mime) for item in value)
+    builders = _PARSERS | {
+        "str": lambda data: data.decode(errors="surrogatepass"),
+        "slice": lambda start, end: mime[start:end],
+        "joined": lambda head, body: head + body,
+        "list": lambda *items: list(items),
+        "tuple": lambda *items: items,
+        "dict": lambda *items: dict(items),
+        "mime": lambda is_legacy, data: _parse(data, is_legacy=is_legacy),
+    }
+    return builders[kind](*items)
+
+
+def _parse(data: bytes, *, is_legacy: bool, policy: Any = email.policy.default) -> Any:
+    """Parse MIME data so that its headers aren't folded again, which could break a signature."""
+    if is_legacy:
+        policy = email.policy.compat32.clone(max_line_length=None)
+        return email.message_from_bytes(data, _LegacyMIME, policy=policy)
+    return email.message_from_bytes(data, policy=policy.clone(refold_source="none"))

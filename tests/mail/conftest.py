@@ -1,0 +1,83 @@
+"""A real SMTP server on loopback, behind the queue's email backend."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+
+import django
+import pytest
+from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import AuthResult
+
+from tools.machine import LOOPBACK, free_port
+
+QUEUE = "django_pgjobs.mail.EmailBackend"
+SMTP = "django.core.mail.backends.smtp.EmailBackend"
+
+
+class Server:
+    """Keeps the envelopes. ``replies`` has its errors, by recipient or by command."""
+
+    def __init__(self):
+        self.port, self.received, self.replies = free_port(), [], {}
+
+    def start(self):
+        self.controller = Controller(
+            self,
+            hostname=LOOPBACK,
+            port=self.port,
+            ready_timeout=60,
+            auth_require_tls=False,
+            authenticator=lambda *args: AuthResult(
+                success=args[-1].password == b"right", handled=False
+            ),
+        )
+        self.controller.start()
+
+    @contextmanager
+    def outage(self):
+        self.controller.stop()
+        try:
+            yield
+        finally:
+            self.start()
+
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address not in self.replies:
+            envelope.rcpt_tos.append(address)
+        return self.replies.get(address, "250 OK")
+
+    async def handle_DATA(self, server, session, envelope):
+        if "DATA" not in self.replies:
+            self.received.append(envelope)
+        return self.replies.get("DATA", "250 OK")
+
+    async def handle_QUIT(self, server, session, envelope):
+        return self.replies.get("QUIT", "221 Bye")
+
+
+@pytest.fixture
+def server():
+    server = Server()
+    server.start()
+    yield server
+    server.controller.stop()
+
+
+@pytest.fixture(autouse=True)
+def configure(settings, server, tables):
+    def configure(real=SMTP, *, password=""):
+        if django.VERSION >= (6, 1):
+            smtp = {"host": LOOPBACK, "port": server.port, "username": "u", "password": password}
+            settings.MAILERS = {
+                "default": {"BACKEND": QUEUE, "OPTIONS": {"using": "real"}},
+                "real": {"BACKEND": real, "OPTIONS": smtp if "smtp" in real.lower() else {}},
+            }
+        else:
+            settings.EMAIL_BACKEND = QUEUE
+            settings.EMAIL_HOST, settings.EMAIL_PORT = LOOPBACK, server.port
+            settings.EMAIL_HOST_USER, settings.EMAIL_HOST_PASSWORD = "u", password
+        settings.PGJOBS = {"EMAIL_BACKEND": real, "ALERT_EMAILS": ["ops@example.com"]}
+
+    configure()
+    return configure

@@ -1,0 +1,280 @@
+"""Queued email is retried and kept private, and error mail bypasses the queue."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from datetime import timedelta
+from io import StringIO
+from runpy import run_path
+
+import django
+import pytest
+from django.contrib.auth.forms import PasswordResetForm
+from django.contrib.auth.models import User
+from django.core import mail
+from django.core.exceptions import ImproperlyConfigured
+from django.core.mail.backends.base import BaseEmailBackend
+from django.core.management import call_command
+from django.db import DatabaseError, connection, transaction
+from django.urls import include, path
+from django.utils.log import AdminEmailHandler
+
+from django_pgjobs import operations
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import InvalidHandler
+from django_pgjobs.mail import EmailBackend, delivery, send_email
+from django_pgjobs.mail.serialization import serialize
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.testing import advance, enqueued, run_jobs
+
+# Django 6.1 deprecates fail_silently and auth_user, and aiosmtpd one of its own attributes.
+pytestmark = pytest.mark.filterwarnings(
+    "ignore:.*(fail_silently|auth_user|login_data).*deprecated"
+)
+
+urlpatterns = [path("", include("django.contrib.auth.urls"))]
+
+ANN, BOB, CAT = "ann@example.com", "bob@example.com", "cat@example.com"
+
+
+def send(*to, **options):
+    return mail.send_mail("Hi", "Private", None, to or [ANN], **options)
+
+
+def attempt():
+    advance(timedelta(hours=1))
+    run_jobs(raise_errors=False)
+    return (ActiveJob.objects.first() or CompletedJob.objects.get()).status
+
+
+def recipients(server):
+    return [envelope.rcpt_tos for envelope in server.received]
+
+
+def output_of(*args):
+    call_command(*args, stdout=(output := StringIO()), stderr=StringIO())
+    return output.getvalue()
+
+
+def test_a_password_reset_outlasts_an_outage_and_is_then_deleted(server, settings):
+    settings.ROOT_URLCONF = __name__
+    User.objects.create(username="ann", email=ANN, password="usable")
+    form = PasswordResetForm({"email": ANN})
+    assert form.is_valid()
+
+    with server.outage():
+        form.save(domain_override="shop.example")
+        assert [attempt() for _ in range(4)] == ["failed"] * 4
+    assert attempt() == "completed"
+
+    (envelope,), payload = server.received, CompletedJob.objects.get().payload
+    assert b"http://shop.example/reset/" in envelope.content
+    assert payload["message_id"].encode() in envelope.content
+    assert payload.keys() == {"recipients", "senders", "message_id", "mailer"}
+
+
+def test_a_rollback_sends_nothing(server):
+    with transaction.atomic():
+        assert send() == 1
+        transaction.set_rollback(True)
+
+    assert run_jobs() == server.received == []
+
+
+@pytest.mark.parametrize(
+    ("step", "reply", "status"),
+    [
+        (ANN, "451 Later", "failed"),
+        (ANN, "530 Log in first", "failed"),
+        (ANN, "550 Unknown", "dead"),
+        ("DATA", "452 Full", "failed"),
+        ("DATA", "554 Spam", "dead"),
+        pytest.param("QUIT", "500 " + "too long" * 2000, "completed", id="QUIT"),
+    ],
+)
+def test_only_temporary_errors_are_retried(server, step, reply, status):
+    server.replies[step] = reply
+    send()
+
+    assert attempt() == status
+
+
+def test_mail_waits_for_a_wrong_password_to_be_fixed(configure):
+    configure(password="wrong")
+    send()
+    assert attempt() == "failed"
+
+    configure(password="right")
+    assert attempt() == "completed"
+
+
+def test_retries_and_redrives_go_only_to_the_refused_recipients(server):
+    server.replies = {BOB: "451 Later", CAT: "550 Unknown"}
+    send(ANN, BOB, CAT)
+    assert attempt() == "failed"
+    del server.replies[BOB]
+    assert attempt() == "dead"
+    del server.replies[CAT]
+    operations.redrive([CompletedJob.objects.get().id])
+
+    assert attempt() == "completed"
+    assert recipients(server) == [[ANN], [BOB], [CAT]]
+    assert len({envelope.content for envelope in server.received}) == 1
+
+
+def test_a_crash_after_delivery_sends_no_duplicate(server):
+    send()
+    run_jobs(crash_after="handler")
+
+    assert (attempt(), recipients(server)) == ("completed", [[ANN]])
+
+
+def test_smtp_has_a_timeout():
+    assert EmailBackend().create_real_backend().timeout == 60
+
+
+def test_credentials_are_used_at_once_instead_of_stored(server):
+    assert send(auth_user="ann", auth_password="right") == 1
+
+    assert (enqueued(send_email), recipients(server)) == ([], [[ANN]])
+
+
+def test_a_silenced_failure_leaves_the_transaction_usable(caplog):
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("SET TRANSACTION READ ONLY")
+
+        assert send(fail_silently=True) == ActiveJob.objects.count() == 0
+    assert "read-only" in caplog.text
+
+
+def test_async_code_can_send(settings):
+    settings.PGJOBS = {"EMAIL_QUEUE": "email"}
+
+    async def view():
+        return send()
+
+    assert asyncio.run(view()) == ActiveJob.objects.of_queue("email").count() == 1
+
+
+def test_the_content_is_never_displayed(admin_client):
+    send()
+    job, jobs = ActiveJob.objects.get(), "/admin/django_pgjobs/activejob/"
+    urls = [f"{jobs}?q={ANN}", f"{jobs}{job.id}/change/", f"{jobs}?csv=1"]
+
+    pages = [admin_client.get(url, follow=True).getvalue().decode() for url in urls]
+    pages += [output_of("pgjobs_show", job.id, *flags) for flags in ([], ["--json"])]
+
+    for page in pages:
+        assert "[redacted]" in page
+        assert job.payload["content"][:20] not in page
+
+
+@pytest.mark.parametrize("option", [{"redact": "typo"}, {"redact": True}, {"large_payload": 1}])
+def test_the_options_that_it_uses_are_validated(declare, option):
+    def handler(text): ...
+
+    with pytest.raises(InvalidHandler, match=next(iter(option))):
+        declare(name="handler", **option)(handler)
+
+
+def test_no_file_outlives_the_delivery(settings):
+    settings.STORAGES = {"jobs": {"BACKEND": "django.core.files.storage.InMemoryStorage"}}
+    settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs"}
+    mail.send_mail("Hi", "\n".join(map(str, range(50_000))), None, [ANN])
+
+    assert len(ActiveJob.objects.get().payload["content"]) > 64 * 1024
+
+
+def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [output_of("pgjobs_encrypt", "--new-key").split()[0]]}
+    # The job is declared at import, so declare it again.
+    registry._definitions.pop(send_email.name)
+    job = run_path(delivery.__file__, run_name=delivery.__name__)["send_email"]
+    message = mail.EmailMessage(to=[ANN])
+    content = serialize(message, message.message().as_bytes())
+    job.enqueue(recipients=[ANN], senders=[], message_id="", mailer=None, content=content)
+
+    assert content not in str(ActiveJob.objects.get().payload)
+    assert (attempt(), recipients(server)) == ("completed", [[ANN]])
+    assert "content" not in CompletedJob.objects.get().payload
+
+
+def test_an_erasure_finds_mail_by_address(server):
+    mail.EmailMessage(bcc=[f"Ann <{ANN}>"]).send()
+    send(BOB)
+    operations.erase(operations.Person(text=ANN))
+    run_jobs()
+
+    assert recipients(server) == [[BOB]]
+
+
+def test_mail_to_admins_survives_a_broken_transaction(server, settings):
+    settings.ADMINS = [ANN if django.VERSION >= (6, 0) else ("Ann", ANN)]
+    with transaction.atomic(), connection.cursor() as cursor:
+        with suppress(DatabaseError):
+            cursor.execute("SELECT 1 / 0")
+        mail.mail_admins("Help", "It broke.")
+        AdminEmailHandler().handle(logging.makeLogRecord({"msg": "It broke."}))
+        transaction.set_rollback(True)
+
+    assert recipients(server) == [[ANN], [ANN]]
+
+
+def test_a_log_handler_needs_no_database_and_cannot_loop(server, django_assert_num_queries):
+    class ToSupport(logging.Handler):
+        def emit(self, record):
+            send(BOB)
+
+    with django_assert_num_queries(0):
+        ToSupport().handle(logging.makeLogRecord({}))
+        with server.outage():
+            ToSupport().handle(logging.makeLogRecord({}))
+
+    assert recipients(server) == [[BOB]]
+
+
+class Returning(BaseEmailBackend):
+    def send_messages(self, messages):
+        return messages[0].send()
+
+
+def test_the_real_backend_cannot_be_the_queue(configure):
+    configure("django_pgjobs.mail.EmailBackend")
+    with pytest.raises(ImproperlyConfigured):
+        send()
+
+    configure(f"{__name__}.Returning")
+    send()
+    with pytest.raises(ImproperlyConfigured):
+        run_jobs(max_jobs=3)
+
+
+def test_alerts_bypass_the_queue(server):
+    assert "email: sent\n" in output_of("pgjobs_test_alert")
+    assert recipients(server) == [["ops@example.com"]]
+
+
+class Enqueueing(BaseEmailBackend):
+    def send_messages(self, messages):
+        send_email.enqueue(recipients=[], senders=[], message_id="", mailer=None)
+
+
+class Unknown(BaseEmailBackend):
+    def send_messages(self, messages):
+        return 1
+
+
+@pytest.mark.parametrize(
+    ("backend", "verdict"),
+    [
+        (f"{__name__}.Enqueueing", "not delivered"),
+        (f"{__name__}.Unknown", "only queues"),
+        ("django.core.mail.backends.locmem.EmailBackend", "not delivered"),
+    ],
+)
+def test_the_test_alert_notices_a_backend_that_may_not_deliver(configure, backend, verdict):
+    configure(backend)
+
+    assert verdict in output_of("pgjobs_test_alert")
