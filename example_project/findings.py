@@ -11,6 +11,7 @@ from pathlib import Path
 from django.conf import settings
 from django.db.models import Count, DecimalField, F, Sum
 
+from django_pgjobs.mail import send_email
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from django_pgjobs.states import JobStatus, Outcome
 
@@ -174,7 +175,7 @@ def _check_receipts(receipts: Counter[str]) -> Check:
 def _check_retries(catcher: MailCatcher) -> Check:
     failed = JobAttempt.objects.filter(outcome=Outcome.FAILED, error_class__endswith=_REFUSED)
     mailing = CompletedJob.objects.filter(
-        job_name__in=[send_receipt.name, ask_for_review.name], status=JobStatus.COMPLETED
+        job_name__in=[send_receipt.name, send_email.name], status=JobStatus.COMPLETED
     )
     delivered = mailing.filter(id__in=failed.values("job_id"), attempt__gt=1).count()
     counts = (len(catcher.refused), failed.count(), delivered)

@@ -74,9 +74,11 @@ SMTP = {
 }
 if django.VERSION >= (6, 1):
     MAILERS = {
-        "default": {"BACKEND": "django.core.mail.backends.smtp.EmailBackend", "OPTIONS": SMTP}
+        "default": {"BACKEND": "django_pgjobs.mail.EmailBackend", "OPTIONS": {"using": "smtp"}},
+        "smtp": {"BACKEND": "django.core.mail.backends.smtp.EmailBackend", "OPTIONS": SMTP},
     }
 else:
+    EMAIL_BACKEND = "django_pgjobs.mail.EmailBackend"
     EMAIL_HOST, EMAIL_PORT, EMAIL_TIMEOUT = SMTP["host"], SMTP["port"], SMTP["timeout"]
 DEFAULT_FROM_EMAIL = "shop@shop.example"
 
@@ -85,7 +87,8 @@ TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES":
 # The intervals are short so that you can watch a crashed worker's jobs recover within seconds.
 # In production, use the defaults.
 PGJOBS = {
-    "DEFAULTS": "0.4",
+    "DEFAULTS": "0.7",
+    "EMAIL_QUEUE": "email",
     "RELEASE": env.str("RELEASE", default=""),
     "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
     "TENANT_NAMES": "example_project.shop.models.merchant_names",

@@ -46,12 +46,18 @@ CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(
 LLM: Final = Limit("llm", per_minute=10_000, cost="tokens")
 
 
+class DirectMessage(EmailMessage):
+    """An email that isn't queued, so that the status of the job that sends it shows its fate."""
+
+    bypass_queue = True
+
+
 @job(queue="email", timeout=timedelta(seconds=30))
 def send_receipt(context: JobContext, *, order_id: int) -> None:
     """Email a receipt. If the mail server rejects it, the job fails and is retried."""
     order = Order.objects.select_related("customer", "merchant").get(pk=order_id)
     body = render_to_string("shop/receipt.txt", {"order": order})
-    EmailMessage(
+    DirectMessage(
         subject=f"Your order {order.pk} at {order.merchant.name}",
         body=body,
         to=[order.customer.email],
