@@ -34,6 +34,7 @@ from django_pgjobs import (
     job,
 )
 from django_pgjobs.celery import with_delay
+from django_pgjobs.commands import schedule_command
 
 from .carriers import NotDeliverable, book
 from .models import Customer, Export, Import, Merchant, Order, OrderLine, Product, Refund
@@ -44,6 +45,8 @@ logger = logging.getLogger(__name__)
 CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(seconds=10))
 
 LLM: Final = Limit("llm", per_minute=10_000, cost="tokens")
+
+schedule_command("clearsessions", cron="0 3 * * *")
 
 
 class DirectMessage(EmailMessage):
