@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import email.policy
 import inspect
 import logging
 from collections.abc import Iterable
@@ -11,7 +12,6 @@ from contextvars import copy_context
 from traceback import walk_stack
 from typing import Any
 
-import django
 from django.conf import settings
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperation
@@ -101,9 +101,7 @@ class EmailBackend(BaseEmailBackend):
             enqueue_many(jobs)
 
     def _prepare(self, message: EmailMessage, backend: Any) -> PreparedJob:
-        mime = message.message()
-        if isinstance(backend, smtp.EmailBackend):
-            _check_envelope(message, backend)
+        mime = _render(message, backend)
         return send_email.using(queue=get_settings().email_queue).prepare(
             recipients=[str(one) for one in message.recipients()],
             senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
@@ -113,13 +111,22 @@ class EmailBackend(BaseEmailBackend):
         )
 
 
-def _check_envelope(message: EmailMessage, backend: Any) -> None:
-    """Raise the ValueError that the SMTP backend would. Rendering doesn't check Bcc."""
-    for address in (message.from_email, *message.recipients()):
-        if django.VERSION >= (6, 0):
-            backend.prep_address(address)
-        else:
+def _render(message: Any, backend: Any) -> Any:
+    """Render a message as the backend would, with its ValueError for a bad header or address."""
+    if not isinstance(backend, smtp.EmailBackend):
+        return message.message()
+    addresses = message.from_email, *message.recipients()
+    if (prepare := getattr(backend, "prep_address", None)) is None:
+        # Django 5.2.
+        for address in addresses:
             mail.message.sanitize_address(address, message.encoding or settings.DEFAULT_CHARSET)
+        return message.message()
+    for address in addresses:
+        prepare(address)
+    # The policy decides the line endings inside encoded text. The others are stored as LF.
+    mime = message.message(policy=email.policy.SMTP)
+    mime.policy = mime.policy.clone(linesep="\n")
+    return mime
 
 
 def _bypasses_queue(message: EmailMessage) -> bool:
