@@ -11,7 +11,7 @@ from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
 from . import errors, tenant_detail, tenant_pages, tenant_search, worker_pages
 from .audit import pages as audit_pages
-from .common import changelists, markup, tags, timeouts
+from .common import changelists, markup, tags, tenancy, timeouts
 from .confirmations import bulk
 from .gates import batch_pages, breaker_pages, limit_pages
 from .job_names import actions as name_actions
@@ -60,6 +60,7 @@ __all__ = [
     "step_actions",
     "tables",
     "tags",
+    "tenancy",
     "tenant_detail",
     "tenant_pages",
     "tenant_search",

@@ -8,7 +8,12 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.maintenance.database_state import inspect_server, inspect_tables, write_database_state
+from ..store.maintenance.database_state import (
+    has_tenants,
+    inspect_server,
+    inspect_tables,
+    write_database_state,
+)
 from ..store.maintenance.partitions import (
     PARTITIONED,
     has_large_default,
@@ -38,6 +43,8 @@ class Inspector:
         used = [table for table, size in measure_defaults(connection).items() if size]
         large = [table for table in used if has_large_default(connection, table=table)]
         write_database_state(connection, tables | {"large_defaults": large})
+        # This plans every partition, which is too much for each page of the admin.
+        write_database_state(connection, {"has_tenants": has_tenants(connection)})
         return Report()
 
 

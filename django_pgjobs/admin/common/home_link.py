@@ -18,7 +18,7 @@ from django.utils.html import format_html
 from django.utils.translation import gettext as _
 
 from ...models import ActiveJob
-from .links import admin_url
+from .links import admin_url, is_on_site
 
 
 def add_overview_link(site: AdminSite) -> None:
@@ -42,12 +42,13 @@ def _entry(request: HttpRequest, url: str) -> dict[str, Any]:
     name = _("Overview")
     # ValueError: the static files have not been collected since the upgrade.
     with suppress(NoReverseMatch, ValueError):
-        name = format_html(
-            '{}<script src="{}" data-url="{}" async></script>',
-            name,
-            static("pgjobs/problem_count.js"),
-            admin_url(request, "activejob", "problems"),
-        )
+        if is_on_site(request, "activejob"):
+            name = format_html(
+                '{}<script src="{}" data-url="{}" async></script>',
+                name,
+                static("pgjobs/problem_count.js"),
+                admin_url(request, "activejob", "problems"),
+            )
     return {
         "model": ActiveJob,
         "name": name,

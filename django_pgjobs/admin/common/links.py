@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Any
+import re
+from typing import Any, Final
 
 from django.contrib.admin.utils import quote
 from django.http import HttpRequest
-from django.urls import reverse
+from django.urls import NoReverseMatch, reverse
 from django.utils.http import urlencode
+from django.utils.safestring import SafeString
+
+#: The URL of every page of a model that the admin site doesn't have.
+NO_PAGE: Final = "#no-page"
+
+_DEAD_LINK: Final = re.compile(rf'<a( [^<>]*?)href="[^"]*{NO_PAGE}[^<>]*>(.*?)</a>', re.DOTALL)
 
 
 def admin_url(
     request: HttpRequest, model: str | None, page: str = "changelist", *args: Any, **query: Any
 ) -> str:
-    """Return the URL of an admin page.
+    """Return the URL of an admin page, or ``NO_PAGE`` if the site doesn't have its model.
 
     Args:
         request: Identifies the admin site, since a project can have several.
@@ -23,12 +30,29 @@ def admin_url(
         **query: Query parameters. None and empty values are left out.
 
     Raises:
-        NoReverseMatch: The admin site has no such page.
+        NoReverseMatch: The model has no such page.
     """
-    # The admin treats "_" plus two hex digits in a key as an escape, as in the queue "sms_25".
-    url = _reverse(request, f"django_pgjobs_{model}_{page}", *map(quote, args))
+    try:
+        # The admin treats "_" plus two hex digits in a key as an escape, as in the queue "sms_25".
+        url = _reverse(request, f"django_pgjobs_{model}_{page}", *map(quote, args))
+    except NoReverseMatch:
+        if page != "changelist" and is_on_site(request, model):
+            raise
+        return NO_PAGE
     given = {name: value for name, value in query.items() if value not in {None, ""}}
     return f"{url}?{urlencode(given)}" if given else url
+
+
+def is_on_site(request: HttpRequest, model: str | None) -> bool:
+    """Return whether the admin site has the pages of a model."""
+    return admin_url(request, model) != NO_PAGE
+
+
+def without_dead_links(html: str) -> SafeString:
+    """Turn the links to ``NO_PAGE`` in rendered HTML into text, and remove such buttons."""
+    if NO_PAGE in html:
+        html = _DEAD_LINK.sub(lambda link: "" if 'class="button' in link[1] else link[2], html)
+    return SafeString(html)
 
 
 def url_of_overview(request: HttpRequest) -> str:

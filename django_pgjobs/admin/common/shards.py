@@ -23,7 +23,7 @@ from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
-from .links import id_in, url_of_overview
+from .links import admin_url, id_in, url_of_overview
 
 PARAMETER: Final = "shard"
 
@@ -57,9 +57,19 @@ def shard_of_page(request: HttpRequest) -> str:
             )
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
+    if (
+        alias is None
+        and (tenant := id_in(request.GET.get("tenant", "")))
+        and _is_tenant_page(request)
+    ):
+        return shard_of_tenant(tenant)
     if alias is None and (tenants := tenants_of(request.user)):
         return shard_of_tenant(min(tenants))
     return alias or first_shard()
+
+
+def _is_tenant_page(request: HttpRequest) -> bool:
+    return request.path == admin_url(request, "tenantconfig", "tenant")
 
 
 def with_shard(url: str, alias: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -11,8 +12,9 @@ from django.urls import NoReverseMatch
 from django.utils.translation import gettext_lazy as _
 
 from ...administration.access.actors import may
-from .links import admin_url, url_of_overview
+from .links import NO_PAGE, admin_url, is_on_site, url_of_overview
 from .shards import shard_of_page, with_shard
+from .tenancy import shows_tenants
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +63,8 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
         _current(request, overview, ("queueconfig",)),
     )
     for tab in TABS:
-        if url := _url_of(tab, request):
+        url = _url_of(tab, request)
+        if url and ("tenantconfig" not in tab.models or shows_tenants(request)):
             current = _current(request, url, tab.models, is_of_names=tab.page == "names")
             yield ShownTab(tab.label, url, current)
 
@@ -70,22 +73,20 @@ def tenant_url(request: HttpRequest, tenant: int) -> str:
     """Return the URL of a tenant's page, or of its jobs if the user can't open that."""
     page = _url_of(Tab("", ("tenantconfig",), "tenant"), request)
     url = page or _url_of(Tab("", ("activejob", "completedjob")), request)
-    return f"{url or ''}?tenant={tenant}"
+    return f"{url or NO_PAGE}?tenant={tenant}"
 
 
 def tenants_url(request: HttpRequest) -> str | None:
     """Return the URL of the Tenants tab, if the user can open it."""
-    return _url_of(Tab("", ("tenantconfig",)), request)
+    return _url_of(Tab("", ("tenantconfig",)), request) if shows_tenants(request) else None
 
 
 def _url_of(tab: Tab, request: HttpRequest) -> str | None:
     for model in tab.models:
-        if _may_see(request, model):
-            try:
+        if _may_see(request, model) and is_on_site(request, model):
+            # A project's subclass may leave out a page.
+            with suppress(NoReverseMatch):
                 return admin_url(request, model, tab.page)
-            except NoReverseMatch:
-                # A project may unregister pages.
-                continue
     return None
 
 

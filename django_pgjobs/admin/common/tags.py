@@ -13,9 +13,10 @@ from ...observability.jobs.holds import reason_of
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
-from .links import url_of_overview
+from .links import admin_url, url_of_overview, without_dead_links
 from .shards import shard_links
 from .tabs import tabs_of, tenant_url
+from .tenancy import shows_tenants
 
 register = template.Library()
 
@@ -30,7 +31,9 @@ register.filter("figure", markup.figure)
 register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", sentence_of)
 register.filter("shorten", markup.shorten)
+register.filter("shows_tenants", shows_tenants)
 register.filter("without_controls", markup.without_controls)
+register.filter("without_dead_links", without_dead_links)
 register.filter("why", reason_of)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
@@ -41,6 +44,12 @@ _OVERVIEW: Final = "pgjobs_overview"
 def gate_search(gate: str) -> str:
     """Return the search for the jobs that a gate blocks."""
     return f"gate:'{gate}'" if '"' in gate else f'gate:"{gate}"'
+
+
+@register.simple_tag(takes_context=True)
+def pgjobs_url(context: template.RequestContext, model: str, *page_and_args: Any) -> str:
+    """Return the URL of a page. Unlike ``{% url %}``, it works if the site lacks the model."""
+    return admin_url(context.request, model, *page_and_args)
 
 
 @register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)

@@ -49,6 +49,7 @@ from ...states import JobStatus
 from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.shards import ask_available_shards, shard_down_message, with_shard
+from ..common.tenancy import shows_tenants
 from ..jobs.columns import preview
 from ..jobs.filters import suggested_queues
 from ..jobs.tables import is_narrowed, ungrouped, visible_ids
@@ -172,7 +173,9 @@ class BulkConfirmation(Confirmation[Selection]):
             "address": f"{request.path}?{selection.query.urlencode()}",
             "blocked_url": _blocked_url(request, selection.wanted),
             "seen": seen,
-            "explanation": self.explain(seen),
+            "explanation": self.explain(
+                seen if shows_tenants(request) else replace(seen, tenants=0)
+            ),
             "warning": self.warn(samples) if self.warn else None,
             "samples": samples,
             "conditions": None if "id" in query else conditions,

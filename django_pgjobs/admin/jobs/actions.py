@@ -60,7 +60,7 @@ class PriorityForm(forms.Form):
         label=gettext_lazy("Priority"),
         min_value=PRIORITIES.start,
         max_value=PRIORITIES.stop - 1,
-        help_text=gettext_lazy("Within a tenant, jobs with a higher priority run first."),
+        help_text=gettext_lazy("Jobs with a higher priority run first."),
     )
     reason = reason_field(required=False)
 
@@ -121,6 +121,9 @@ class JobAction(Confirmation[BaseJob]):
         if self.form is CloneForm:
             return CloneForm(job, data)
         form = self.form(data, initial={"priority": job.priority})
+        if job.tenant_id and "priority" in form.fields:
+            text = _("Within a tenant, jobs with a higher priority run first.")
+            form.fields["priority"].help_text = text
         if self.run is _cancel and steps_of(job).exists():
             label = _("Also cancel the jobs that it has enqueued")
             form.fields["children"] = forms.BooleanField(label=label, required=False)

@@ -10,7 +10,7 @@ from django.http import HttpRequest
 from django.utils.translation import gettext_lazy as _
 
 from ...states import FINAL, JobStatus
-from ..common.links import admin_url
+from ..common.links import admin_url, is_on_site
 from ..confirmations.bulk import (
     CANCEL,
     MOVE,
@@ -57,7 +57,7 @@ def bulk_buttons_for(
     values, stored = wanted.values(), str(BY_STATUS[status].status)
     model = "completedjob" if status in FINAL else "activejob"
     for action in _actions_for(status):
-        if action.is_allowed(request):
+        if action.is_allowed(request) and is_on_site(request, model):
             label, label_of_all = _LABELS[action.name]
             yield BulkButtons(
                 str(label),

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Final
 
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...celery.messages import task_id_of
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
-from ...definitions.attempts.progress import progress_of
+from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.steps import JobStep
@@ -22,6 +23,8 @@ from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ..common.columns import local_time
 from .columns import progress_text, running_for, took
+
+_LONGEST_ESTIMATE: Final = timedelta(days=365)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,8 +95,7 @@ def _running(
     if progress and progress.percent is not None:
         known = {"time": duration(time), "percent": progress.percent}
         text = _("Running for %(time)s: %(percent)d%% done.") % known
-        if 0 < progress.percent < 100:  # noqa: PLR2004
-            left = time * (100 - progress.percent) / progress.percent
+        if left := _time_left(job, progress, time):
             known |= {"left": duration(left)}
             text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % known
     details = []
@@ -102,6 +104,22 @@ def _running(
         details.append(_("If the handler doesn't react, force stop the job."))
     details += [f"{progress_text(job, shows_payloads=shows_payloads)}."] if progress else []
     return Headline(text, [*details, *_usually(usual), *_timeout(job)])
+
+
+def _time_left(job: ActiveJob, progress: JobProgress, running: timedelta) -> timedelta | None:
+    """Estimate from this attempt's speed, since a resumed job starts with work already done."""
+    start, since = job.baseline, job.baseline_at
+    # Workers of older releases store no baseline, and leave that of an earlier attempt.
+    if start is not None and since and job.locked_at and since >= job.locked_at:
+        done, time = progress.current - start, running - (since - job.locked_at)
+    elif job.claims <= 1:
+        done, time = progress.current, running
+    else:
+        return None
+    if done <= 0:
+        return None
+    seconds = time.total_seconds() * ((progress.total or 0) - progress.current) / done
+    return timedelta(seconds=seconds) if 0 < seconds < _LONGEST_ESTIMATE.total_seconds() else None
 
 
 def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:

@@ -23,6 +23,7 @@ from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
 from ..common.links import admin_url
+from ..common.tenancy import shows_tenants
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from .bulk_buttons import bulk_buttons_for
@@ -111,7 +112,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         tabs=tabs,
         blocked_url=_blocked_url(request, counts) if status == JobStatus.FAILED else None,
         state=status and status.label,
-        order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
+        order_label=_order_label(request, status),
         acts=list(bulk_buttons_for(request, status, wanted, count, _is_alone(status, counts)))
         if status and wanted and wanted.allows(BY_STATUS[status].status) and count != "0"
         else [],
@@ -286,3 +287,9 @@ def _context_of(
         "first": _query(request) if "after" in request.GET else None,
         "csv": _query(request, csv="1"),
     }
+
+
+def _order_label(request: HttpRequest, status: State | None) -> str:
+    if status == JobStatus.PENDING and not shows_tenants(request):
+        return str(_("in claim order for each queue"))
+    return str((BY_STATUS[status] if status else ALL[0]).order_label)

@@ -18,7 +18,7 @@ def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAtt
         job if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED else None
     )
     last = completed or (attempts[-1] if attempts else None)
-    if last is None or last.log:
+    if last is None or last.log or job.status == JobStatus.RUNNING:
         return ""
     definition = registry.load(job.job_name)
     own = definition and definition.keep_logs

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -28,7 +29,11 @@ from ...observability.status.causes import MORE
 from ...observability.status.health import DEAD_WITHIN
 from ...observability.status.problems import Problem, Subject
 from ...states import EXPIRED, JobStatus
-from ..common.links import admin_url
+from ..common.links import admin_url, is_on_site
+from ..job_names.actions import PAUSE_JOB
+
+#: Jobs count as still dying for this long after the latest death.
+_DYING_FOR: Final = timedelta(minutes=5)
 
 #: To see a problem, a user must be allowed to view this model, or else that of its page, if any.
 _GUARDS: Final[Mapping[Subject, str]] = {
@@ -75,6 +80,7 @@ class Fix:
         action: An admin action of the list at ``url`` to run immediately. Empty for a link.
         key: The primary key of the row to run ``action`` on.
         about: The URL of the page that shows the problem's subject.
+        pause: The URL of a second button, which pauses the problem's jobs.
     """
 
     label: str
@@ -82,6 +88,7 @@ class Fix:
     action: str = ""
     key: str = ""
     about: str = ""
+    pause: str = ""
 
 
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
@@ -101,6 +108,12 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
         return Fix(_("Send message…"), url, about=link.url)
     name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
     return replace(_action(problem.subject, name, request) or link, about=link.url)
+
+
+def name_to_pause(problem: Problem, request: HttpRequest) -> str:
+    """Return the name of a problem's jobs if they are dying now and the user may pause them."""
+    is_dying = problem.last_age is not None and problem.last_age < _DYING_FOR
+    return problem.job_name if is_dying and PAUSE_JOB.is_allowed(request) else ""
 
 
 def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | None:
@@ -130,7 +143,7 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
             return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
         case Subject.WORKER if may(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
-        case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER):
+        case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER) and is_on_site(request, "breaker"):
             return Fix(_("Probe now"), admin_url(request, "breaker"), "probe_breakers", name)
     return _action_on_jobs(subject, name, request)
 

@@ -28,15 +28,18 @@ from ...observability.status.problems import Kind, Problem
 from ...observability.status.site_problems import problems_of_locks
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
+from ...store.pauses import read_job_pauses
 from ..common.base import may_see_payloads
+from ..common.links import admin_url
 from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
-from .fixes import Fix, fix_for, is_visible
+from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
+from .redrives import Redrive, read_redrives
 
 Shown = tuple[Problem, Fix | None]
 
@@ -95,12 +98,17 @@ def _overview_of_shards(request: HttpRequest, shown: str | None) -> dict[str, An
         timed_out=any(page["timed_out"] for page in pages.values()),
         is_healthy=all(page["is_healthy"] for page in pages.values()),
     )
-    return pages.get(shown or "", {"request": request}) | {"problems": problems, "title": title}
+    redrives = [one for page in pages.values() for one in page["redrives"]]
+    of_all = {"problems": problems, "redrives": redrives, "title": title}
+    return pages.get(shown or "", {"request": request}) | of_all
 
 
 def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
     there = fix and replace(
-        fix, url=with_shard(fix.url, alias), about=with_shard(fix.about, alias)
+        fix,
+        url=with_shard(fix.url, alias),
+        about=with_shard(fix.about, alias),
+        pause=fix.pause and with_shard(fix.pause, alias),
     )
     return replace(problem, text=f"{alias}: {problem.text}"), there
 
@@ -119,7 +127,9 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         health = None
         key = (sorted(tenants), get_language())
         found = cached(request, lambda: _read_own_problems(tenants), "own", key)
-    shown = [(problem, fix_for(problem, request)) for problem in _visible(found or (), request)]
+    can_run = refusal is None and found is not None
+    redrives = (with_timeout(lambda: read_redrives(request)) if can_run else None) or []
+    shown = list(_with_fixes(list(_visible(found or (), request)), redrives, request))
     if found is None and tenants is None:
         # No button: the health page shows a lock only after the maintenance process has seen it.
         shown = [(problem, None) for problem in _visible(with_timeout(_read_locks) or (), request)]
@@ -129,10 +139,28 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         "health": health,
         "is_standby": is_standby,
         "problems": shown,
+        "redrives": redrives,
         "timed_out": found is None,
         "is_healthy": is_healthy,
         "title": _title_of(len(shown), timed_out=found is None, is_healthy=is_healthy),
     }
+
+
+def _with_fixes(
+    problems: list[Problem], redrives: list[Redrive], request: HttpRequest
+) -> Iterator[Shown]:
+    """Yield each problem with its buttons, leaving out what has already been done."""
+    names = [name_to_pause(problem, request) for problem in problems]
+    pauses = with_timeout(lambda: read_job_pauses(get_connection())) if any(names) else None
+    paused = {name for pause in pauses or () for name in pause.job_names}
+    for problem, name in zip(problems, names, strict=True):
+        fix, detail = fix_for(problem, request), problem.detail
+        if fix and name and name not in paused:
+            fix = replace(fix, pause=admin_url(request, "activejob", "pause-job", job=name))
+        if fix and any(redrive.covers(problem) for redrive in redrives):
+            fix = replace(fix, label=_("View jobs"), url=fix.about)
+            detail = detail.replace(problem.advice, _("A redrive is under way."))
+        yield replace(problem, detail=detail), fix
 
 
 def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Problem]:

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from django import forms
 from django.conf import settings
 from django.contrib import admin, messages
 from django.db import models
 from django.http import HttpRequest
-from django.urls import reverse
+from django.urls import NoReverseMatch, reverse
 from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.html import format_html, format_html_join
@@ -27,6 +28,7 @@ from ...parsing.durations import find_capital_m
 from ...states import FINAL, JobStatus
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
+from ..common.links import NO_PAGE
 from ..common.lists import ListPage
 from ..lazy import views
 from .forms import ScheduleForm
@@ -80,6 +82,16 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         ]
         fields = [*status, *ScheduleForm.Meta.fields]
         return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
+
+    def render_change_form(
+        self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
+    ) -> Any:
+        """Hide the tenant field on a site without tenants."""
+        form = context["adminform"].form
+        is_unused = "tenant_id" in form.fields and form["tenant_id"].value() in {0, "0"}
+        if is_unused and not views.tenancy.shows_tenants(request):
+            form.fields["tenant_id"].widget = forms.HiddenInput()
+        return super().render_change_form(request, context, *args, **kwargs)
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         return {"timezone": settings.TIME_ZONE, **super().get_changeform_initial_data(request)}
@@ -148,7 +160,12 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         if run.status is None:
             return _describe(run)
         model = "completedjob" if run.status in FINAL else "activejob"
-        url = reverse(f"{self.admin_site.name}:django_pgjobs_{model}_change", args=[run.job_id])
+        try:
+            url = reverse(
+                f"{self.admin_site.name}:django_pgjobs_{model}_change", args=[run.job_id]
+            )
+        except NoReverseMatch:
+            url = NO_PAGE
         facts = [duration(run.took) if run.took else "", views.markup.short_class(run.error_class)]
         return format_html('<a href="{}">{}</a> {}', url, _describe(run), " ".join(facts))
 

@@ -171,6 +171,12 @@ def inspect_tables(connection: Executor, *, days_ahead: int) -> dict[str, Any]:
     return dict(json.loads(facts))
 
 
+def has_tenants(connection: Executor) -> bool:
+    """Return whether the project uses tenants. See sql/observe/has_tenants.sql."""
+    ((found,),) = run(connection, "observe/has_tenants", {})
+    return bool(found)
+
+
 def write_database_state(connection: Executor, facts: dict[str, Any]) -> None:
     """Store the facts. See sql/maintain/write_database_state.sql."""
     execute(connection, "maintain/write_database_state", {"facts": json.dumps(facts)})

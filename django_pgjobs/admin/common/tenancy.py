@@ -1,0 +1,53 @@
+"""Whether the pages mention tenants. A site that has none sees no tab, column or filter."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Final
+
+from django.db import DatabaseError
+from django.db.models.functions import Now
+from django.http import HttpRequest
+
+from ...conf import get_connection, get_settings
+from ...models import DatabaseState
+from ...store.maintenance.database_state import has_tenants
+from .timeouts import with_timeout
+
+_CACHE: Final = "_pgjobs_shows_tenants"
+
+#: The maintenance process checks once a minute. An older answer means that it isn't running.
+_TRUSTED_FOR: Final = timedelta(minutes=5)
+
+
+def shows_tenants(request: HttpRequest) -> bool:
+    """Return whether the settings, the request or the database have tenants. If in doubt, True."""
+    if not hasattr(request, _CACHE):
+        setattr(request, _CACHE, _is_configured() or _is_requested(request) or _is_stored())
+    return bool(getattr(request, _CACHE))
+
+
+def _is_configured() -> bool:
+    values = get_settings()
+    return any(
+        (values.shards, values.operator_tenants, values.tenant_names, values.current_tenant)
+    )
+
+
+def _is_requested(request: HttpRequest) -> bool:
+    page = request.resolver_match.view_name if request.resolver_match else ""
+    return "_tenantconfig_" in page or bool(request.GET.get("tenant"))
+
+
+def _is_stored() -> bool:
+    try:
+        return with_timeout(_read) is not False
+    except DatabaseError:
+        # The pages that explain a standby or an outage have tabs too.
+        return True
+
+
+def _read() -> bool:
+    recent = DatabaseState.objects.filter(read_at__gt=Now() - _TRUSTED_FOR)
+    known = recent.values_list("facts__has_tenants", flat=True).first()
+    return has_tenants(get_connection()) if known is None else bool(known)
