@@ -117,11 +117,16 @@ def check_accessibility(page: Page) -> None:
         AssertionError: with its findings.
     """
     # Markup that a theme adds around our pages is not ours to check.
-    ours = "#pgjobs" if apps.is_installed("unfold") else "html"
+    ours = "#pgjobs" if has_theme() else "html"
     # To preload imported style sheets, axe-core would itself break the policy with inline ones.
     options = {"resultTypes": ["violations"], "preload": False}
     found = Axe().run(page, context={"include": [[ours]], "exclude": NOT_OURS}, options=options)
     assert found.violations_count == 0, found.generate_report()
+
+
+def has_theme() -> bool:
+    """Return whether the admin has another theme than Django's."""
+    return any(map(apps.is_installed, ("unfold", "grappelli", "jazzmin")))
 
 
 def has_overflow(page: Page) -> bool:

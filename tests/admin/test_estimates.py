@@ -58,7 +58,7 @@ def test_with_an_older_worker_only_the_first_attempt_is_estimated(viewer, attemp
 
 def test_an_earlier_attempt_is_not_mistaken_for_the_running_one(viewer):
     job = factories.running_job(attempt=2)
-    JobAttempt.objects.update(release="v1")
+    JobAttempt.objects.update(release="v1", error_class="KeyError")
 
     page = page_of(viewer, job)
 

@@ -6,11 +6,11 @@ import re
 from datetime import timedelta
 
 import pytest
-from django.apps import apps
 from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig, TenantConfig
 from tests import factories
+from tests.fix_browser import has_theme
 from tests.night import ADMIN
 
 #: The page, the buttons to press one after the other, and the action name in the audit log.
@@ -52,8 +52,8 @@ ANSWERS = {"reason": "A test.", "at": "2099-01-01T03:14", "priority": "5", "targ
 @pytest.mark.timeout(600)
 def test_every_action_works_without_scripts(visitor, pages, subtests, settings):
     settings.PGJOBS = {"LEASE_DURATION": timedelta(hours=2)}
-    # django-unfold shows nothing without its own scripts.
-    page = visitor.open(pages["log"], scripts=apps.is_installed("unfold"))
+    # The themes need their own scripts.
+    page = visitor.open(pages["log"], scripts=has_theme())
 
     for name, buttons, action in ACTIONS:
         with subtests.test(f"{name}: {buttons[0]}"):
@@ -69,7 +69,12 @@ def answer_and_press(page, button):
     for field in page.locator(", ".join(f"[name={name}]" for name in ANSWERS)).all():
         field.fill(ANSWERS[field.get_attribute("name")])
     with page.expect_navigation():
-        page.locator(f"#pgjobs :is(a, button):text-is('{button}')").first.press("Enter")
+        control = page.locator(f"#pgjobs :is(a, button):text-is('{button}')").first
+        # Only a click notices a button that a theme has covered.
+        if has_theme():
+            control.click()
+        else:
+            control.press("Enter")
 
 
 @pytest.mark.thorough

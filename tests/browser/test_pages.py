@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from importlib.util import find_spec
 
 import pytest
 
@@ -77,10 +78,20 @@ def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
 @pytest.mark.process
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
-def test_in_django_unfold():
+@pytest.mark.parametrize(
+    ("theme", "chosen"),
+    [
+        ("unfold", "the_theme_shows or an_engineer_finds or a_form_is_saved"),
+        ("grappelli", "controls_are_usable"),
+        ("jazzmin", "controls_are_usable"),
+    ],
+    ids=["unfold", "grappelli", "jazzmin"],
+)
+def test_in_another_theme(theme, chosen):
+    if find_spec(theme) is None:
+        pytest.skip(f"{theme} is not installed.")
     # INSTALLED_APPS can't change within a process. The subprocess starts its own database server.
-    chosen = "the_theme_shows or an_engineer_finds or a_form_is_saved"
-    command = ["pytest", "--ds=tests.browser.unfold_settings", "-m", "", "-k", chosen]
+    command = ["pytest", f"--ds=tests.browser.{theme}_settings", "-m", "", "-k", chosen]
     environment = {
         name: value
         for name, value in os.environ.items()
