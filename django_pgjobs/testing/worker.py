@@ -6,13 +6,15 @@ and so the test's transaction, and handlers run in the caller's thread.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
 from dataclasses import replace
 from datetime import timedelta
-from functools import cached_property
+from functools import cached_property, partial
 from random import Random
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from asgiref.sync import async_to_sync
 from django.db import transaction
@@ -24,6 +26,7 @@ from ..definitions.pools import ASYNC, THREADS
 from ..definitions.process_hooks import call_hooks
 from ..definitions.registry import Registry
 from ..definitions.retries import longest_backoff
+from ..definitions.steps.records import bind_to_step
 from ..maintenance.children import sweep_children
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
@@ -62,6 +65,20 @@ _ALL: Final = 1_000_000
 
 #: The resolution of a timestamp.
 _INSTANT: Final = timedelta(microseconds=1)
+
+
+class _StepExecutor(ThreadPoolExecutor):
+    """Gives a call's output to the step that submitted it, like a worker's default executor."""
+
+    def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Any:
+        return super().submit(bind_to_step(partial(function, *args, **kwargs)))
+
+
+async def _run_in_loop(execution: AsyncExecution, attempt: Attempt) -> None:
+    # With other tasks, this is the loop of an async test, which keeps its own executor.
+    if len(asyncio.all_tasks()) == 1:
+        asyncio.get_running_loop().set_default_executor(_StepExecutor())
+    await execution.run(attempt)
 
 
 class _InlineWriter(OutputWriter):
@@ -261,7 +278,7 @@ class InlineWorker(Worker):
 
     def _execute(self, attempt: Attempt) -> None:
         if attempt.pool == ASYNC:
-            async_to_sync(self._async_execution.run)(attempt)
+            async_to_sync(_run_in_loop)(self._async_execution, attempt)
         else:
             self._execution.run(attempt)
 
