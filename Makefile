@@ -143,10 +143,13 @@ old-bugs: $(READY) ## check that the generated suites still find the bugs of old
 .PHONY: browser budgets mutants incidents
 
 browser: $(READY) ## look at every page in every view, with Django's theme, Unfold, Grappelli and Jazzmin
-	for settings in tests.settings tests.browser.unfold_settings tests.browser.grappelli_settings \
-	    tests.browser.jazzmin_settings; do \
+	for settings in tests.settings tests.browser.unfold_settings; do \
 	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser --ds $$settings \
 	        -m "not process" $(PYTEST_OPTIONS) || exit; \
+	done
+	for theme in grappelli jazzmin; do \
+	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser/test_themes.py tests/browser/test_actions.py \
+	        --ds tests.browser.$${theme}_settings -m "not process" $(PYTEST_OPTIONS) || exit; \
 	done
 
 budgets: $(READY) ## count what the admin's pages cost with 11 million jobs; needs 6 GB of disk

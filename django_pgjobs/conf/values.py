@@ -98,7 +98,8 @@ class PgJobsSettings:
     legacy_results: bool | None = None
     #: Alias in ``STORAGES`` for arguments above ``MAX_PAYLOAD_BYTES``. None rejects them.
     payload_storage: str | None = None
-    #: Maximum size of a job's encoded arguments when ``PAYLOAD_STORAGE`` is set.
+    #: Maximum size of a job's encoded arguments with ``PAYLOAD_STORAGE`` or ``large_payload``,
+    #: and so of a queued email.
     max_stored_payload_bytes: int = 16 * 1024 * 1024
     #: Keys for encrypted arguments. The first one encrypts; all of them can decrypt.
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
