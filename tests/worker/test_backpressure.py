@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -27,13 +28,15 @@ def finish(caplog):
         pass
 
     def finish():
-        run_attempt(attempt := attempt_of(), registry, DeadlineWatch())
+        executor.submit(run_attempt, attempt := attempt_of(), registry, DeadlineWatch()).result()
         return attempt
 
     caplog.set_level(logging.INFO, "django_pgjobs.worker")
     registry = Registry()
     registry.add(JobDefinition(name="tests.job", function=handler))
-    return finish
+    # Not in the test's own thread, whose database connections a job would clean up.
+    with ThreadPoolExecutor(1) as executor:
+        yield finish
 
 
 def test_the_pools_pause_until_small_jobs_are_logged(finish, caplog):

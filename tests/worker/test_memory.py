@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import gc
 import logging
-import subprocess
-import sys
 import threading
 import weakref
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -17,7 +16,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from tests.fix_workers import PATIENCE, ROOT
+from tests.fix_workers import PATIENCE
 from tests.worker import test_reports
 from tests.worker.running import run_attempt
 from tests.worker.test_execution import attempt_of
@@ -109,15 +108,7 @@ def test_errors_in_reference_cycles_are_collected(declare, worker):
         gc.set_threshold(*thresholds)
 
 
-@pytest.mark.process
 def test_a_timeout_that_is_no_longer_needed_holds_no_job():
-    # In its own process, because the result depends on the state that other tests leave.
-    program = f"import django; django.setup(); import {__name__} as m; m.check_that_job_is_freed()"
-
-    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True, timeout=PATIENCE)
-
-
-def check_that_job_is_freed():
     def handler():
         pass
 
@@ -125,7 +116,10 @@ def check_that_job_is_freed():
     registry.add(JobDefinition(name="tests.job", function=handler, timeout=1000 * MOMENT))
     attempt = attempt_of()
     context = weakref.ref(attempt.context)
-    run_attempt(attempt, registry, watch)
+    # In this thread, pytest-django would block the cleanup of an earlier test's connection, and
+    # pytest would keep the logged traceback, whose frames hold the job.
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(run_attempt, attempt, registry, watch).result()
     del attempt
     gc.collect()
     watch.stop()
