@@ -15,8 +15,22 @@ concurrency:
 
 jobs:
   test:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # The parts of .ci/run.
+        part:
+          - tests
+          - thorough
+          - compatibility
+          - docs
+          - py311-lowest
+          - py312-django60-pg15
+          - py313-django61-pg18
+          - py314-core
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 60
     container:
       # .ci/run installs Debian 12's packages, as root.
       image: python:3.11-bookworm
@@ -25,7 +39,7 @@ jobs:
     env:
       DEBIAN_FRONTEND: noninteractive
     steps:
-      - uses: actions/checkout@v7
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           # tests/releases runs the code of earlier commits.
           fetch-depth: 0
@@ -33,7 +47,7 @@ jobs:
       - name: Let root read the runner's repository
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       # For PostgreSQL 18 and the other versions of Python.
-      - uses: mamba-org/setup-micromamba@v3
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}
