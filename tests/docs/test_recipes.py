@@ -1,0 +1,141 @@
+"""Add the recipes to the tutorial's project, run a worker, and check what each one promises."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import django
+import psycopg
+import pytest
+from django.core.management import call_command
+
+from tests.alerts.conftest import smtp as smtp  # noqa: PLC0414 - a fixture
+
+from .blocks import DOCS, blocks_of
+from .reader import wait_for
+from .test_tutorial import TUTORIAL, TutorialReader
+
+RECIPES = DOCS / "guide" / "recipes.md"
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+
+#: The module that the page leaves to its reader.
+GENRES = """
+import logging
+
+class Classifier:
+    def predict(self, title):
+        logging.getLogger("genres").info("predicted")
+        return "novel"
+
+def load_classifier():
+    with open("loads", "a") as file:
+        file.write("loaded ")
+    return Classifier()
+"""
+
+LOG_IN = """
+from django.contrib.auth.models import User
+from django.test import Client
+
+ann, bob = Client(SERVER_NAME="localhost"), Client(SERVER_NAME="localhost")
+ann.force_login(User.objects.get_or_create(username="ann")[0])
+bob.force_login(User.objects.get_or_create(username="bob")[0])
+"""
+
+USE_THE_SHOP = """
+import io, zipfile
+from django_pgjobs import enqueue
+from orders.jobs import guess_genre, send_receipt
+from orders.models import Order
+
+Order.objects.bulk_create([Order(title="Emma", email="ANN@example.com") for _ in range(1001)])
+good = io.BytesIO()
+with zipfile.ZipFile(good, "w") as archive:
+    for name in "abc":
+        archive.writestr(name, "text")
+good.seek(0)
+ann.post("/manuscripts/", {"file": [good, io.BytesIO(b"corrupt")]})
+bob.post("/manuscripts/", {"file": io.BytesIO(b"not for ann")})
+for title in "abc":
+    guess_genre.enqueue(title=title)
+enqueue("manage.clearsessions", {})
+send_receipt.using(max_attempts=1).enqueue(order_id=7)
+"""
+
+
+class RecipeReader(TutorialReader):
+    """Writes all files first, so that the recipes share one migration and one worker."""
+
+    def make_project(self):
+        """Return the code of the blocks that aren't files."""
+        self.make_database()
+        call_command("startproject", "bookshop", str(self.directory))
+        self.write("orders/__init__.py", "")
+        self.write("orders/genres.py", GENRES)
+        other_version = "EMAIL_BACKEND =" if django.VERSION >= (6, 1) else "MAILERS ="
+        for block in [*blocks_of(TUTORIAL), *blocks_of(RECIPES)]:
+            if "." in block.caption and other_version not in block.code:
+                self.follow(block)
+        return [block.code for block in blocks_of(RECIPES) if "." not in block.caption]
+
+    def console(self, code):
+        return "".join(self.run(*line.split()[2:]) for line in code.splitlines())
+
+    def shell(self, code, typed=""):
+        return subprocess.check_output(
+            [self.python, "manage.py", "shell", "--no-imports", "--command", code],
+            cwd=self.directory,
+            env=self.environment,
+            input=typed,
+            text=True,
+        )
+
+    def select(self, query):
+        with psycopg.connect(self.database_url) as connection:
+            return [value for (value,) in connection.execute(f"SELECT {query}")]
+
+    def work(self):
+        """Run a worker until all jobs have finished; return its log records."""
+        worker = self.start("manage.py", "pgjobs_worker", "--maintain")
+        wait_for(
+            lambda: worker.poll() is not None or not self.select("id FROM jobs_active"),
+            "all jobs finish",
+        )
+        worker.terminate()
+        assert worker.wait() == 0, self.output()
+        return [json.loads(line) for line in self.output().splitlines() if line.startswith("{")]
+
+
+def test_the_recipes_do_what_they_say(tmp_path, smtp):
+    reader = RecipeReader(tmp_path)
+    reader.environment |= {"EMAIL_HOST": "127.0.0.1", "EMAIL_PORT": str(smtp.port)}
+
+    with reader.running:
+        mail, backfill, migrate, statuses, show, debug, redrive = reader.make_project()
+        reader.console(migrate)
+        reader.shell(LOG_IN + USE_THE_SHOP + mail + backfill)
+        assert not smtp.messages
+        assert not (tmp_path / "loads").exists()
+
+        log = reader.work()
+
+        assert [message["Subject"] for message in smtp.messages] == ["Your order"]
+        assert reader.select("job_name FROM cron_schedules") == ["manage.clearsessions"]
+        completed = {one["job_name"] for one in log if one.get("outcome") == "completed"}
+        assert "manage.clearsessions" in completed
+        assert reader.select("DISTINCT email FROM orders_order") == ["ann@example.com"]
+        response = reader.shell(LOG_IN + 'print(ann.get("/manuscripts/").text)')
+        assert json.loads(response) == json.loads(statuses)
+        assert (tmp_path / "loads").read_text().split() == ["loaded"]
+        predictions = [one["job_name"] for one in log if one["name"] == "genres"]
+        assert predictions == ["orders.jobs.guess_genre"] * 3
+
+        (dead,) = [one for one in log if one.get("outcome") == "failed"]
+        assert dead["levelname"] == "ERROR"
+        assert "Traceback" in dead["message"]
+        assert "ConnectionError" in reader.console(show.replace("42", str(dead["job_id"])))
+        assert "(Pdb) 7\n" in reader.shell(debug, typed="p order_id\ncontinue\n")
+        reader.console(redrive)
+        assert dead["job_id"] in reader.select("id FROM jobs_active")
