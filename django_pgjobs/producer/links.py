@@ -44,8 +44,7 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     if parent_ids := {one.parent_id for _, job in jobs for one in job.dependencies}:
         batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
         outsiders = {one.batch_id: one.job_ids for one in batches}
-        wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
-        gates = _add_parents(connection, follow_successors(connection, wanted))
+        gates = _add_parents(connection, _dependencies_of(connection, jobs, outsiders))
         # A new batch can't end before its callbacks are visible, so its last member unblocks them.
         unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
     for batch_id, ids in _by_batch(jobs).items():
@@ -80,7 +79,25 @@ def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
     return batches
 
 
-def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[Dependency]:
+def _dependencies_of(
+    connection: BaseDatabaseWrapper,
+    jobs: Sequence[tuple[JobId, NewJob]],
+    outsiders: Mapping[int, Sequence[JobId]],
+) -> Sequence[tuple[JobId, Dependency]]:
+    # Successors come first, because one may also be an outsider.
+    named: dict[JobId, list[Dependency]] = defaultdict(list)
+    given = [(job_id, one) for job_id, job in jobs for one in job.dependencies]
+    for job_id, one in follow_successors(connection, given):
+        named[job_id].append(one)
+    wanted = [
+        (job_id, one) for job_id, job in jobs for one in _parents_of(job, named[job_id], outsiders)
+    ]
+    return follow_successors(connection, wanted) if any(outsiders.values()) else wanted
+
+
+def _parents_of(
+    job: NewJob, named: Sequence[Dependency], outsiders: Mapping[int, Sequence[JobId]]
+) -> list[Dependency]:
     """Return a job's parents, adding the non-members that hold keys of its parent batches.
 
     A parent that occurs twice keeps the stricter condition.
@@ -88,8 +105,8 @@ def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[D
     Raises:
         InvalidOption: a parent would have to both succeed and fail.
     """
-    parents = {one.parent_id: one for one in job.dependencies}
-    for batch in job.dependencies:
+    parents = {one.parent_id: one for one in named}
+    for batch in named:
         for job_id in outsiders.get(batch.parent_id, ()):
             wants = parents[job_id].wants if job_id in parents else "end"
             if (wants, batch.wants) == ("failure", "success"):

@@ -11,6 +11,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..definitions.attempts.context import claimed_meta, running_job
+from ..exceptions import InvalidOption
 from ..store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ..store.execute import JobId
 from ..store.gates.dependencies import Dependency
@@ -72,7 +73,11 @@ def disown_cancelled(
 def follow_successors(
     connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
 ) -> Sequence[tuple[JobId, Dependency]]:
-    """Return new jobs' dependencies, with its successor in place of each superseded parent."""
+    """Return new jobs' dependencies, with its successor in place of each superseded parent.
+
+    Raises:
+        InvalidOption: a successor would have to both succeed and fail.
+    """
     if not get_settings().full_replace:
         return wanted
     edges = {(job_id, one.parent_id): one for job_id, one in wanted}
@@ -87,8 +92,14 @@ def follow_successors(
             (edge[0], replace(edges.pop(edge), parent_id=successors[edge[1]])) for edge in moves
         ]
         for job_id, one in moved:
+            wants = edges.setdefault((job_id, one.parent_id), one).wants
+            if {wants, one.wants} == {"success", "failure"}:
+                raise InvalidOption(
+                    f"A job can't wait for job {one.parent_id} both to succeed and to fail. That "
+                    "job has superseded another of the parents, so pass only one of them."
+                )
             # A parent that occurs twice keeps the stricter condition.
-            if edges.setdefault((job_id, one.parent_id), one).wants == "end":
+            if wants == "end":
                 edges[job_id, one.parent_id] = one
         ids = {one.parent_id for _, one in moved}
     return [(job_id, one) for (job_id, _), one in edges.items()]
