@@ -222,7 +222,7 @@ class Queue:
     def parent_statuses(self, job):
         """Return ``context.parents``, which leaves out a batch's members that weren't needed."""
         named = {*job.parents, *self.outsiders(job.parents)}
-        parents = self.expand(job.parents)
+        parents = [one for one in self.expand(job.parents) if one.name not in job.forgotten]
         return {
             one.name: one.status for one in parents if one.name in named or not one.is_unneeded
         }

@@ -141,6 +141,8 @@ class Job(Request):
     is_next_run: bool = False
     #: The successor that it was cancelled for.
     superseded_by: int | None = None
+    #: The outsiders that had succeeded and were gone when it inherited their batch as a parent.
+    forgotten: set[int] = field(default_factory=set)
     #: Whether its last attempt has failed.
     is_retry: bool = False
     is_redriven: bool = False

@@ -50,6 +50,8 @@ class UpdatedQueue(Queue):
         if self.settings.full_replace:
             for option in CONDITIONS:
                 setattr(job, option, [self.heir(name) for name in getattr(job, option)])
+            if {*job.after} & {*job.after_failed}:
+                raise Refused("InvalidOption")
         return super().write(job)
 
     def heir(self, name):
@@ -97,6 +99,12 @@ class UpdatedQueue(Queue):
                     if not (is_cycle or is_met or name in new.parents):
                         setattr(new, option, [*getattr(new, option), name])
                         new.is_released = False
+        kept = {*new.parents, *self.outsiders(new.after_failed)}
+        new.forgotten = {
+            name
+            for name in self.outsiders(new.parents) - kept
+            if self.jobs[name].is_deleted and self.jobs[name].status == "completed"
+        }
 
     def enqueue_from(self, job, request):
         """A running job enqueues other arguments. It isn't its own duplicate."""
