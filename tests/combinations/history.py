@@ -141,6 +141,8 @@ class Life:
     updates: dict = field(default_factory=dict)
     #: With FULL_REPLACE: the conditions that it may have from the jobs that it superseded.
     inherited: set = field(default_factory=set)
+    #: Without RETRY_AFTER_EXPIRY: whether it was cancelled while an expiry would have applied.
+    retry_may_expire: bool = False
 
     def setters(self, option, until=None):
         """Return the enqueues whose option may be in force, in the end or after a call.
@@ -202,6 +204,8 @@ class Life:
     @property
     def holds_key_until(self):
         """Before it ended or expired. Maintenance cancels an expired job only later."""
+        if self.retry_may_expire:
+            return min(self.ended, max(self.runs[-1].owned_until, min(self.deadlines)))
         return self.ended if self.runs else min(self.ended, *self.deadlines)
 
     @property
@@ -221,15 +225,14 @@ class Life:
         return self.is_superseded or self.message.endswith(("nothing failed.", "was not needed."))
 
     @property
-    def is_due_at_once(self):
-        """Whether it holds up its group from its commit until its end."""
+    def holds_group_until(self):
+        """From its commit until this time, it held up its group."""
         creator = self.creator
-        is_delayed = (
-            any(one.delay for one in (creator, *self.updates))
-            or creator.kind.uniqueness == "debounce"
-        )
-        waits = is_delayed or creator.wants or self.inherited
-        return not waits and (bool(self.runs) or not self.has_expiry)
+        is_delayed = creator.delay or creator.kind.uniqueness == "debounce"
+        if is_delayed or creator.wants or self.inherited or (creator.expires and not self.runs):
+            return -inf
+        changes = [one for one in self.updates if one.delay or (one.expires and not self.runs)]
+        return min([self.ended, *(one.closing for one in changes)])
 
     def precedes(self, enqueue):
         """Return whether the job was visible to the transaction of a call when the call began."""
@@ -382,6 +385,18 @@ class History:
         if not life.has_expiry:
             claims += [one.began for one in life.cancels if not one.was_running]
         life.waiting_until = min(claims, default=-inf)
+        if life.runs and not self.settings.get("RETRY_AFTER_EXPIRY", True):
+            life.retry_may_expire = life.status == "cancelled" and self._would_start_over(life)
+
+    def _would_start_over(self, life):
+        run = life.runs[-1]
+        # After a snooze, a worker may have lost the job before its handler noted anything.
+        is_unsure = any(
+            one.outcome in {"lost", "released"} and one.claim >= run.claim for one in life.attempts
+        )
+        is_exhausted = bool(self.events("exhausted", job=run.job, claim=run.claim))
+        is_retry = run.ending != "snooze" or is_unsure or is_exhausted
+        return is_retry and not self.events("stepped", job=run.job)
 
     def _add_replacements(self, life, unclaimed_until):
         creator, labels = life.creator, {run.label for run in life.runs}

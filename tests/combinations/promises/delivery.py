@@ -142,21 +142,9 @@ def started_job_does_not_expire(history):
     forbid."""
     for life in _cancelled_by_the_package(history):
         is_expired = life.runs and _may_expire(history, life) and not life.is_superseded
-        if is_expired and not _retry_expires(history, life):
+        is_late = life.creator.kind.uniqueness == "debounce" or min(life.deadlines) < life.gone
+        if is_expired and not (life.retry_may_expire and is_late):
             yield (life,)
-
-
-def _retry_expires(history, life):
-    run = life.runs[-1]
-    if history.settings.get("RETRY_AFTER_EXPIRY", True) or history.events("stepped", job=run.job):
-        return False
-    # After a snooze, a worker may have lost the job before its handler noted anything.
-    is_unsure = any(one.outcome in {"lost", "released"} for one in life.attempts)
-    return (
-        run.ending != "snooze"
-        or is_unsure
-        or history.events("exhausted", job=run.job, claim=run.claim)
-    )
 
 
 def job_is_cancelled_only_for_a_reason(history):
@@ -198,6 +186,12 @@ def _finished_unaware(history, life):
         and life.status == "completed"
         and life.creator.kind.mode != "atomic"
         and not history.events("told", job=life.job, claim=life.runs[-1].claim)
+        and not any(
+            one.outcome == "added"
+            and life.started < one.began
+            and one.closed < life.runs[-1].owned_until
+            for one in history.enqueues_with_key(life.creator)
+        )
     )
 
 

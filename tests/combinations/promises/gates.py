@@ -30,7 +30,7 @@ def group_runs_in_commit_order(history):
                 for one in _enqueues_of_call(history, first)
                 for other in _enqueues_of_call(history, second)
             )
-        if is_earlier and first.is_due_at_once and second.started < first.ended:
+        if is_earlier and second.started < first.holds_group_until:
             yield first, second
 
 

@@ -187,8 +187,8 @@ def debounce_runs_after_its_group(history):
             started = [life for life in history.lives_with_key(enqueue) if life.runs]
             last = max(started, key=lambda life: life.started)
             for life in history.lives:
-                is_ahead = life.is_due_at_once and life.precedes(enqueue)
-                if is_ahead and last.started < life.ended and history.group_of(life) == group:
+                is_ahead = life.precedes(enqueue) and last.started < life.holds_group_until
+                if is_ahead and history.group_of(life) == group:
                     yield life, enqueue, last
 
 
