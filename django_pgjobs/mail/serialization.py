@@ -184,7 +184,7 @@ def _decode(value: Any, mime: bytes) -> Any:
     if not isinstance(value, list):
         return value
     kind, *items = (_decode(item, mime) for item in value)
-    builders = _PARSERS | {
+    builders: dict[str, Any] = _PARSERS | {
         "str": lambda data: data.decode(errors="surrogatepass"),
         "slice": lambda start, end: mime[start:end],
         "joined": lambda head, body: head + body,

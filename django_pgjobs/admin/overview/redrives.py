@@ -64,7 +64,12 @@ def read_redrives(request: HttpRequest) -> list[Redrive]:
         return []
     now = read_now(get_connection())
     return [
-        Redrive(one, now, _url_of(one, request), one.tenants is None or {*one.tenants} == tenants)
+        Redrive(
+            one,
+            now,
+            _url_of(one, request),
+            one.tenants is None or frozenset(one.tenants) == tenants,
+        )
         for one in actions
     ]
 

@@ -47,7 +47,7 @@ class _Stream:
     def pieces_of(self, output: Output, writes: Writes) -> Iterator[NewPiece]:
         """Merge writes into rows, without the text that is replayed or over the limit."""
         for section, run in groupby(writes, itemgetter(0)):
-            key = section[:2]
+            key = section.step, section.in_step
             if not section.in_step and section.step in self.closed:
                 continue
             if section.is_discard:

@@ -15,7 +15,6 @@ import logging
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from contextvars import copy_context
-from functools import partial
 from typing import Any, Final
 
 from django.dispatch import Signal
@@ -79,7 +78,7 @@ def prepare_report(
     if reporter:
         with errors_logged(_SENTRY_FAILED):
             variables = reporter.copy_scope(has_failed=outcome.outcome in FAILURES)
-    return partial(variables.run, report, attempt, error)
+    return lambda stored: variables.run(report, attempt, error, stored)
 
 
 def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
