@@ -24,7 +24,7 @@ from django.views.decorators.debug import sensitive_variables
 
 from .. import PreparedJob, enqueue_many
 from ..conf import get_settings
-from ..exceptions import EnqueueError
+from ..exceptions import EnqueueError, PayloadTooLarge
 from .delivery import create_backend, send_email
 from .serialization import StoredMessage, serialize
 
@@ -102,13 +102,22 @@ class EmailBackend(BaseEmailBackend):
 
     def _prepare(self, message: EmailMessage, backend: Any) -> PreparedJob:
         mime = _render(message, backend)
-        return send_email.using(queue=get_settings().email_queue).prepare(
-            recipients=[str(one) for one in message.recipients()],
-            senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
-            message_id=str(mime.get("Message-ID", "")),
-            mailer=self._using,
-            content=serialize(message, mime.as_bytes()),
-        )
+        try:
+            return send_email.using(queue=get_settings().email_queue).prepare(
+                recipients=[str(one) for one in message.recipients()],
+                senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
+                message_id=str(mime.get("Message-ID", "")),
+                mailer=self._using,
+                content=serialize(message, mime.as_bytes()),
+            )
+        except PayloadTooLarge as error:
+            raise PayloadTooLarge(
+                f"The email takes at least {error.size} bytes in the queue, but "
+                f"PGJOBS['MAX_STORED_PAYLOAD_BYTES'] allows {error.limit}. Raise that, or send a "
+                "link instead of an attachment.",
+                size=error.size,
+                limit=error.limit,
+            ) from None
 
 
 def _render(message: Any, backend: Any) -> Any:
