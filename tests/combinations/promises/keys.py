@@ -198,8 +198,12 @@ def _holders(history, enqueue):
         # A call that creates a job has waited for any open transaction with the key.
         has_waited = enqueue.created and life.creator.request != enqueue.request
         is_earlier = life.precedes(enqueue) or (has_waited and life.written < enqueue.began)
+        # A waiting job that replace has changed supersedes it too, and is then the one to return.
         may_be_taken_over = any(
-            one.call_replaces and one.created and one.job != life.job and one is not enqueue
+            one.call_replaces
+            and (one.created or (one.outcome == "replaced" and one.job == enqueue.job))
+            and one.job != life.job
+            and one is not enqueue
             for one in history.enqueues_with_key(enqueue)
             if one.began < enqueue.returned and one.returned > max(life.waiting_until, life.began)
         )
