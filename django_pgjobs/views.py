@@ -101,7 +101,8 @@ def output_stream(
     """Return a response that streams a job's output as server-sent events, under WSGI or ASGI.
 
     Each event is a ``JobOutput`` as JSON. A missing job sends the event ``gone``. The job is read
-    only after your view has returned, so the view may be async or atomic.
+    only after your view has returned, so the view may be async or atomic. Under row-level
+    security, the stream keeps the caller's tenant; for that, async code needs ``sync_to_async``.
 
     Args:
         request: its ``Last-Event-ID`` header says where to continue.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from asyncio import wrap_future
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from concurrent.futures import Future
 from dataclasses import replace
 from math import inf
 from time import monotonic, sleep
@@ -23,6 +24,7 @@ from .mistakes import sync_only
 from .output import JobOutput, Reader, find_output, parse_position
 from .output_poller import POLL_EVERY, join_next_poll
 from .polling import check_may_wait, deadline_after, read_job
+from .row_security import find_tenant_settings, reading_as
 
 #: Seconds. A web server only notices that its client has gone when it has something to send.
 _YIELD_AT_LEAST_EVERY: Final = 15.0
@@ -48,7 +50,7 @@ class BaseEnqueuedJob:
         Raises:
             JobNotFound: as for ``refresh``.
         """
-        return _read((self.id, parse_position(after)))[1]
+        return _read((self.id, parse_position(after)), {})[1]
 
     async def aread_output(self, after: str | None = None) -> JobOutput:
         """Call ``read_output`` from async code."""
@@ -60,7 +62,8 @@ class BaseEnqueuedJob:
         """Yield the output so far, then each change of text or status, until the job finishes.
 
         After 15 seconds without a change, it yields an empty text, to keep the stream alive.
-        Once it has begun, it also waits through a database outage.
+        Once it has begun, it also waits through a database outage. Under row-level security, it
+        keeps the tenant that is set when you call it.
 
         Args:
             after: as for ``read_output``.
@@ -70,23 +73,33 @@ class BaseEnqueuedJob:
             TransactionManagementError: as for ``wait``.
             JobNotFound: as for ``refresh``.
         """
-        follower = _Follower(self.id, after, timeout, self._invalidate)
-        yield from follower.accept(follower.read())
-        while not follower.is_done:
-            sleep(POLL_EVERY)
-            yield from follower.accept(follower.read())
+        tenants = find_tenant_settings()
 
-    async def afollow_output(
+        def follow() -> Iterator[JobOutput]:
+            follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
+            yield from follower.accept(follower.read())
+            while not follower.is_done:
+                sleep(POLL_EVERY)
+                yield from follower.accept(follower.read())
+
+        return follow()
+
+    def afollow_output(
         self, after: str | None = None, *, timeout: Duration = inf
     ) -> AsyncIterator[JobOutput]:
         """Like ``follow_output``, with one database connection for all followers in the process.
 
         It first closes the request's idle connections, as the end of a request would.
         """
-        follower = _Follower(self.id, after, timeout, self._invalidate)
-        while not follower.is_done:
-            for output in follower.accept(await follower.aread()):
-                yield output
+        tenants = find_tenant_settings()
+
+        async def follow() -> AsyncIterator[JobOutput]:
+            follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
+            while not follower.is_done:
+                for output in follower.accept(await follower.aread()):
+                    yield output
+
+        return follow()
 
     def _invalidate(self) -> None:
         raise NotImplementedError
@@ -94,9 +107,13 @@ class BaseEnqueuedJob:
 
 def follow_in_request(job_id: int, after: str | None, timeout: Duration) -> Iterator[JobOutput]:
     """Like ``afollow_output``, for a thread of a web server."""
-    follower = _Follower(job_id, after, timeout, lambda: None)
-    while not follower.is_done:
-        yield from follower.accept(follower.read_shared())
+    follower = _Follower(job_id, after, timeout, find_tenant_settings(), lambda: None)
+
+    def follow() -> Iterator[JobOutput]:
+        while not follower.is_done:
+            yield from follower.accept(follower.read_shared())
+
+    return follow()
 
 
 def is_outage(error: Exception) -> bool:
@@ -106,9 +123,14 @@ def is_outage(error: Exception) -> bool:
 
 class _Follower:
     def __init__(
-        self, job_id: int, after: str | None, timeout: Duration, on_finish: Callable[[], None]
+        self,
+        job_id: int,
+        after: str | None,
+        timeout: Duration,
+        tenants: Mapping[str, str],
+        on_finish: Callable[[], None],
     ) -> None:
-        self._on_finish = on_finish
+        self._tenants, self._on_finish = tenants, on_finish
         self._id, self._at = job_id, parse_position(after)
         self._ends_at, self._yield_at = deadline_after(timeout), -inf
         self._alias: str | None = None
@@ -131,7 +153,7 @@ class _Follower:
 
     def read(self) -> JobOutput:
         try:
-            self._alias, output = _read((self._id, self._at))
+            self._alias, output = _read((self._id, self._at), self._tenants)
         except (Error, ShardUnavailable) as error:
             unchanged = self._excuse(error)
             if broken := connection_of(error):
@@ -146,7 +168,7 @@ class _Follower:
         polled = None
         if self._alias is not None:
             try:
-                polled = join_next_poll(self._alias, (self._id, self._at)).result()
+                polled = self._join_poll(self._alias).result()
             except Error as error:
                 return self._excuse(error)
         return polled or self._read_and_disconnect()
@@ -155,11 +177,14 @@ class _Follower:
         polled = None
         if self._alias is not None:
             try:
-                polled = await wrap_future(join_next_poll(self._alias, (self._id, self._at)))
+                polled = await wrap_future(self._join_poll(self._alias))
             except Error as error:
                 return self._excuse(error)
         # The caller's connection finds the job's shard, and can see a test's transaction.
         return polled or await sync_to_async(self._read_and_disconnect)()
+
+    def _join_poll(self, alias: str) -> Future[JobOutput | None]:
+        return join_next_poll(alias, (self._id, self._at), self._tenants.get(alias))
 
     def _excuse(self, error: Exception) -> JobOutput:
         """Treat an outage as a read without news. A browser gives up if its reconnect fails."""
@@ -177,9 +202,11 @@ class _Follower:
                     connection.close()
 
 
-def _read(reader: Reader) -> tuple[str, JobOutput]:
+def _read(reader: Reader, tenants: Mapping[str, str]) -> tuple[str, JobOutput]:
     def find() -> tuple[str, JobOutput] | None:
-        (output,) = find_output([reader])
-        return None if output is None else (get_settings().database, output)
+        alias = get_settings().database
+        with reading_as(tenants.get(alias), alias):
+            (output,) = find_output([reader])
+        return None if output is None else (alias, output)
 
     return read_job(reader[0], find)

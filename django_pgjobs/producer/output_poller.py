@@ -14,19 +14,23 @@ from django.db import connections
 from ..definitions.attempts.sealing import UNREADABLE
 from ..shards import on_shard
 from .output import JobOutput, Reader, find_output
+from .row_security import reading_as
 
 #: Seconds between the reads of a follower.
 POLL_EVERY: Final = 0.1
 
 _Requests = dict[Future[JobOutput | None], Reader]
 
+#: Under row-level security, a query sees the jobs of only one tenant.
+_ByTenant = dict[str | None, _Requests]
+
 #: By process id and alias, while their thread runs. A forked child doesn't have its parent's.
-_requests: Final[dict[tuple[int, str], _Requests]] = {}
+_requests: Final[dict[tuple[int, str], _ByTenant]] = {}
 _lock: Final = threading.Lock()
 
 
-def join_next_poll(alias: str, reader: Reader) -> Future[JobOutput | None]:
-    """Return the future result of ``find_output`` for a reader."""
+def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[JobOutput | None]:
+    """Return the future result of ``find_output`` for a reader with this tenant setting."""
     key, future = (os.getpid(), alias), Future[JobOutput | None]()
     with _lock:
         if key not in _requests:
@@ -35,19 +39,19 @@ def join_next_poll(alias: str, reader: Reader) -> Future[JobOutput | None]:
             threading.Thread(
                 target=run, args=(_run, key), name="pgjobs-output", daemon=True
             ).start()
-        _requests.setdefault(key, {})[future] = reader
+        _requests.setdefault(key, {}).setdefault(tenant, {})[future] = reader
     return future
 
 
 def _run(key: tuple[int, str]) -> None:
-    while requests := _take_next(key):
-        _answer(
-            key[1], {one: requests[one] for one in requests if one.set_running_or_notify_cancel()}
-        )
+    while by_tenant := _take_next(key):
+        for tenant, requests in by_tenant.items():
+            wanted = {one: requests[one] for one in requests if one.set_running_or_notify_cancel()}
+            _answer(key[1], wanted, tenant)
     connections.close_all()
 
 
-def _take_next(key: tuple[int, str]) -> _Requests:
+def _take_next(key: tuple[int, str]) -> _ByTenant:
     sleep(POLL_EVERY)
     with _lock:
         if requests := _requests.pop(key):
@@ -55,9 +59,9 @@ def _take_next(key: tuple[int, str]) -> _Requests:
         return requests
 
 
-def _answer(alias: str, requests: _Requests) -> None:
+def _answer(alias: str, requests: _Requests, tenant: str | None = None) -> None:
     try:
-        with on_shard(alias):
+        with on_shard(alias), reading_as(tenant, alias):
             found = find_output(list(requests.values()))
     except UNREADABLE as error:
         # Only the readers of that job get the error.
@@ -65,7 +69,7 @@ def _answer(alias: str, requests: _Requests) -> None:
             if len(requests) == 1:
                 future.set_exception(error)
             else:
-                _answer(alias, {future: reader})
+                _answer(alias, {future: reader}, tenant)
     except BaseException as error:  # otherwise the readers would wait forever
         for future in requests:
             future.set_exception(error)

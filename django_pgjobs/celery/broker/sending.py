@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -16,7 +16,6 @@ from celery import current_app
 from django.db import Error, ProgrammingError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
-from psycopg.pq import TransactionStatus
 
 from ...conf import get_settings, get_shards
 from ...definitions.arguments.masking import positional_names
@@ -27,6 +26,7 @@ from ...exceptions import EnqueueError
 from ...producer.enqueueing import insert_one, new_job
 from ...producer.options import EnqueueOptions
 from ...producer.quotas import check_quotas
+from ...producer.row_security import find_tenant_setting
 from ...producer.safeguards import warn_of_secret
 from ...producer.tenants import default_tenant
 from ...producer.transactions import check_transactions
@@ -34,7 +34,7 @@ from ...shards import on_shard, shard_for
 from ...store.celery_tasks import find_sent_task
 from ...store.enqueue import NewJob
 from ...store.outages import failed_to_connect, is_unavailable
-from ...store.roles import read_tenant_setting, set_tenant_setting
+from ...store.roles import set_tenant_setting
 from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
 from ..endings import TaskLifecycle
@@ -230,13 +230,8 @@ def _tenant_setting(alias: str, job: NewJob) -> str:
 
     An error report is often sent from a transaction that has failed, and runs no more queries.
     """
-    # Not Django's wrapper, which refuses queries as soon as an exception has left a block.
-    if (connection := connections[alias].connection) is None:
-        return ""
-    if connection.info.transaction_status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}:
-        with suppress(psycopg.Error):
-            return read_tenant_setting(connection)
-    return str(job.tenant_id)
+    tenant = find_tenant_setting(alias)
+    return str(job.tenant_id) if tenant is None else tenant
 
 
 def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
