@@ -36,6 +36,7 @@ class Mutant(NamedTuple):
 BULK = "admin/test_bulk.py::test_"
 DIRECT = "admin/test_direct_actions.py::test_"
 NAMES = "admin/test_job_names.py::test_"
+PAUSES = "admin/test_pause_notices.py::test_"
 TRENDS = "admin/test_trends.py::test_"
 STEPS = "admin/test_steps.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
@@ -251,6 +252,18 @@ MUTANTS = {
         "(sorted(tenants), get_language())",
         "get_language()",
         TENANTS + "cached_problems_are_those_of_the_same_tenants_and_language",
+    ),
+    "pauses without the permission": Mutant(
+        "admin/overview/pauses.py",
+        'if not may(request.user, "django_pgjobs.view_activejob"):',
+        "if False:",
+        PAUSES + "a_paused_name_is_shown_until_it_is_resumed",
+    ),
+    "a pause notice's reason for a user of one tenant": Mutant(
+        "admin/overview/pauses.py",
+        'reason if sees_all else ""',
+        "reason",
+        PAUSES + "a_user_of_one_tenant_sees_no_reason",
     ),
     "late jobs of other tenants": Mutant(
         "observability/status/health.py",

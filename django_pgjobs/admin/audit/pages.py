@@ -27,7 +27,9 @@ from ...store.administer import Ends
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, id_in
+from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
+from ..overview.pauses import read_redrive_pauses
 from .labels import label_of, sentence_of
 
 #: Entries per page.
@@ -164,6 +166,10 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     if request.method == "POST":
         return _stop(page, request, entry)
     action = BulkAct.objects.filter(pk=entry.pk).first()
+    progress = _progress_of(action) if action else None
+    pauses = None
+    if progress and progress.outcomes.unfinished:
+        pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
     ids = entry.details.get("ids", [])
     return page.render(
         request,
@@ -171,7 +177,8 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
         title=capfirst(sentence_of(entry)),
         entry=entry,
         shows_origins=_may_see_origins(request),
-        progress=_progress_of(action) if action else None,
+        progress=progress,
+        pauses=pauses,
         may_stop=action
         and action.ended_at is None
         and may(request.user, bulk.KINDS[action.act].permission),

@@ -39,6 +39,7 @@ from ..errors import read_recent_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
+from .pauses import describe_pauses
 from .redrives import Redrive, read_redrives
 
 Shown = tuple[Problem, Fix | None]
@@ -71,9 +72,14 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     A section is None if its queries timed out. Users who are limited to some tenants see no
     statistics that all tenants share.
     """
-    if not get_settings().shards:
-        return _overview(request)
-    return _overview_of_shards(request, shard_of_page(request))
+    if get_settings().shards:
+        page = _overview_of_shards(request, shard_of_page(request))
+    else:
+        page = _overview(request)
+    pauses = health.pauses if (health := page.get("health")) else ()
+    reported = {one.name for one, _fix in page["problems"] if one.kind is Kind.PAUSED_JOB}
+    others = [pause for pause in pauses if pause.job_name not in reported]
+    return page | {"pauses": describe_pauses(request, others)}
 
 
 def overview_title(request: HttpRequest) -> str:

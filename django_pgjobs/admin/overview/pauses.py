@@ -1,0 +1,58 @@
+"""Notices of pauses. A pause is deliberate, so it is a problem only once its jobs are late."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from django.http import HttpRequest
+from django.utils.translation import gettext as _
+
+from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
+from ...administration.operations import PAUSE_QUEUE
+from ...conf import get_connection
+from ...models import ActiveJob, BulkAct, QueueConfig
+from ...store.pauses import JobPauseState, read_job_pauses
+from ..common.links import admin_url
+
+
+@dataclass(frozen=True, slots=True)
+class PauseNotice:
+    """What is paused, why, and the URL that resumes it. What the user may not see is empty."""
+
+    text: str
+    reason: str
+    resume: str
+
+
+def describe_pauses(
+    request: HttpRequest, names: Iterable[JobPauseState], queues: Iterable[QueueConfig] = ()
+) -> list[PauseNotice]:
+    """Return a notice for each paused job name and queue, if the user may see jobs."""
+    if not may(request.user, "django_pgjobs.view_activejob"):
+        return []
+    sees_all, may_resume = tenants_of(request.user) is None, may(request.user, PAUSE_QUEUE)
+    notices: list[PauseNotice] = []
+
+    def add(text: str, reason: str, url: str) -> None:
+        notices.append(PauseNotice(text, reason if sees_all else "", url if may_resume else ""))
+
+    for pause in names:
+        url = admin_url(request, "activejob", "resume-job", job=pause.job_name)
+        add(_("%(job)s is paused.") % {"job": pause.job_name}, pause.pause_reason, url)
+    for queue in queues:
+        url = admin_url(request, "queueconfig", "resume", queue=queue.pk)
+        add(_("Queue %(queue)s is paused.") % {"queue": queue.pk}, queue.pause_reason, url)
+    return notices
+
+
+def read_redrive_pauses(request: HttpRequest, action: BulkAct) -> list[PauseNotice]:
+    """Return the pauses that hold back the jobs that a bulk action has redriven most recently."""
+    jobs = ActiveJob.objects.filter(pk__in=action.watched).values_list("job_name", "queue_name")
+    names, queues = {job[0] for job in jobs}, {job[1] for job in jobs}
+    return describe_pauses(
+        request,
+        [one for one in read_job_pauses(get_connection()) if names.intersection(one.job_names)],
+        QueueConfig.objects.filter(pk__in=queues, paused=True).order_by("pk"),
+    )
