@@ -15,6 +15,7 @@ from ...administration.filters import UnsuccessfulFilter
 from ...conf import get_connection, get_settings
 from ...models import BulkAct
 from ...observability.status.problems import Problem
+from ...producer.options import aware
 from ...states import JobStatus
 from ...store.monitoring.transactions import read_now
 from ..common.links import admin_url
@@ -39,7 +40,7 @@ class Redrive:
 
     def covers(self, problem: Problem) -> bool:
         """Return whether it is certain to reach all the dead jobs of a problem."""
-        wanted, asked_at = from_json(self.action.wanted), self.action.asked_at
+        wanted, asked_at = from_json(self.action.wanted), aware(self.action.asked_at)
         if not problem.advice or problem.age is None or problem.last_age is None:
             return False
         return (
@@ -48,8 +49,8 @@ class Redrive:
             and (wanted.status, wanted.queue, wanted.batch) == (JobStatus.DEAD.value, None, None)
             and wanted.job in {None, problem.job_name}
             and wanted.fingerprint in {None, problem.name}
-            and (wanted.since is None or wanted.since <= self.now - problem.age)
-            and self.now - problem.last_age < min(asked_at, wanted.until or asked_at)
+            and (wanted.since is None or aware(wanted.since) <= self.now - problem.age)
+            and self.now - problem.last_age < min(asked_at, aware(wanted.until or asked_at))
         )
 
 
