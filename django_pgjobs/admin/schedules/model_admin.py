@@ -9,6 +9,7 @@ from django import forms
 from django.conf import settings
 from django.contrib import admin, messages
 from django.db import models
+from django.db.models.functions import Now
 from django.http import HttpRequest
 from django.urls import NoReverseMatch, reverse
 from django.utils import timezone
@@ -173,6 +174,9 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Save the schedule, and warn of likely mistakes."""
+        if change and not obj.enabled and "enabled" in form.changed_data:
+            # A paused schedule has no next run. A trigger handles the other changes.
+            obj.active_since, obj.next_run_at = Now(), None
         super().save_model(request, obj, form, change)
         if mistake := find_capital_m(form.data.get("cron_expression", "")):
             self.message_user(request, mistake.translated, messages.WARNING)
@@ -181,6 +185,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def written_fields(self, form: Any) -> list[str]:
         fields = super().written_fields(form)
+        if "enabled" in fields and not form.instance.enabled:
+            fields += ["active_since", "next_run_at"]
         if {"payload", "job_name", "tenant_id"} & set(fields):
             fields += ["payload", "payload_version"]
         return fields

@@ -1,7 +1,7 @@
--- Trigger: restarts a schedule that is paused, resumed or gets other times, so that it fires at its new times and at no earlier one.
+-- Trigger: restarts a schedule that is resumed or gets other times, so that it fires at its new times and at no earlier one.
 CREATE FUNCTION pgjobs_schedule_edited() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    IF (NEW.cron_expression, NEW.timezone, NEW.enabled) <> (OLD.cron_expression, OLD.timezone, OLD.enabled) THEN
+    IF (NEW.cron_expression, NEW.timezone) <> (OLD.cron_expression, OLD.timezone) OR NEW.enabled AND NOT OLD.enabled THEN
         NEW.active_since := statement_timestamp();
         NEW.next_run_at := NULL;
         NEW.queued_slot_at := NULL;
