@@ -74,14 +74,14 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     "claim/stage_jobs": [
         before("WHERE jobs_active.ctid = ANY", "due", after="due"),
     ],
-    "finish/complete_jobs": [before("WHERE jobs_active.id = given.id", "start")],
+    "finish/complete_jobs": [before("WHERE jobs_active.id = ANY (ARRAY[given.id])", "start")],
     "finish/end_attempts": [
         lateral("start", alias="verdict"),
         before("AND owned.status NOT IN", "owned", after="owned"),
     ],
     "finish/renew_leases": [
         before("WHERE given.extends", "start"),
-        before("WHERE jobs_active.id = held.id", "held", after="held"),
+        before("WHERE jobs_active.id = ANY (ARRAY[held.id])", "held", after="held"),
     ],
     "maintain/reap_leases": [
         before("WHERE jobs_active.status = 'running'\n        AND jobs_active.epoch", "start"),
@@ -102,11 +102,11 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     ],
     "epochs/restamp_pending": [
         lateral("stray", after="stray"),
-        before("WHERE jobs_active.id = held.id", "held", after="held"),
+        before("WHERE jobs_active.id = ANY (ARRAY[held.id])", "held", after="held"),
     ],
     "epochs/restamp_running": [
         lateral("stray", after="stray"),
-        before("WHERE jobs_active.id = held.id", "held", after="held"),
+        before("WHERE jobs_active.id = ANY (ARRAY[held.id])", "held", after="held"),
     ],
     "epochs/raise_epoch_low": [
         before("WHERE NOT EXISTS (\n    SELECT FROM unnest(", "start"),
@@ -127,16 +127,16 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
         before("WHERE job_places.gate = nexts.gate", "judged", after="nexts"),
     ],
     "gates/block_jobs": [
-        before("WHERE jobs_active.id = held.id", "held", after="held"),
+        before("WHERE jobs_active.id = ANY (ARRAY[held.id])", "held", after="held"),
     ],
     "gates/unblock_limits": [
         before("WHERE jobs_active.id = ANY", "next", after="next"),
     ],
     "gates/unblock_groups": [
-        before("WHERE jobs_active.id = unblocked.id", "unblocked", after="unblocked"),
+        before("WHERE jobs_active.id = ANY (ARRAY[unblocked.id])", "unblocked", after="unblocked"),
     ],
     "dependencies/resolve_dependents": [
-        before("WHERE jobs_active.id = next.id", "next", after="next"),
+        before("WHERE jobs_active.id = ANY (ARRAY[next.id])", "next", after="next"),
     ],
     "dependencies/watch_jobs": [lateral("start")],
     "administer/cancel_jobs": [
