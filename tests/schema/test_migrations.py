@@ -28,17 +28,17 @@ def relations(address):
 
 
 @pytest.fixture
-def alias(conninfo, django_db_blocker, monkeypatch):
+def alias(conninfo, django_db_blocker):
     """Return a Django alias, not ``default``, of a database without our tables."""
     with database(conninfo, "migrated", empty=True) as address, django_db_blocker.unblock():
         other = {
             **connections["default"].settings_dict,
             "NAME": conninfos.conninfo_to_dict(address)["dbname"],
         }
-        monkeypatch.setitem(connections.settings, "other", other)
+        connections.settings["other"] = other
         yield "other"
         connections["other"].close()
-        del connections["other"]
+        del connections.settings["other"], connections["other"]
 
 
 def address_of(alias):

@@ -78,16 +78,15 @@ class TestMigrations:
         assert [run.outcome for run in run_jobs(raise_errors=False)] == ["failed"]
 
     @pytest.fixture
-    def other(self, connection, monkeypatch):
+    def other(self, connection):
         """Add a database in which only an app of another project is migrated."""
         connection.execute("CREATE SCHEMA other")
         connection.execute("CREATE TABLE other.django_migrations AS SELECT 'a' app, 'b' AS name")
         options = {"OPTIONS": {"options": "-c search_path=other"}}
-        monkeypatch.setitem(
-            connections.settings, "other", connections.settings["default"] | options
-        )
+        connections.settings["other"] = connections.settings["default"] | options
         yield "other"
-        del connections["other"]
+        # Both at once, or another fixture's cleanup would create the connection again.
+        del connections.settings["other"], connections["other"]
         connection.execute("DROP SCHEMA other CASCADE")
 
     def test_another_database_waits_only_during_a_deploy(self, other, migrate):
