@@ -87,6 +87,7 @@ SINCE_0_7 = {
     "ENCRYPT_RESULTS": True,
     "INHERIT_TAGS": True,
     "REQUIRE_SELECTION": True,
+    "REQUIRE_GRANTS": True,
     "FAIR_NAMES": True,
 }
 

@@ -64,7 +64,9 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         transport, pool = parent.connection.transport, self._worker.pool
         transport.worker, pool.wake = self._worker, transport.wake
         pool.release(lambda one: one.request is not None and one.request.time_start is None)
-        reached = wait_for_schemas(self._worker.served, is_stopped=internals.is_worker_stopping)
+        reached = wait_for_schemas(
+            self._worker.served, is_stopped=internals.is_worker_stopping, is_worker=True
+        )
         if self._running is None:
             internals.keep_sent_tasks(parent.pool)
             internals.prevent_resending(parent.pool)

@@ -33,6 +33,7 @@ _SINCE_0_7: Final[Mapping[str, Any]] = {
     "encrypt_results": True,
     "inherit_tags": True,
     "require_selection": True,
+    "require_grants": True,
     "fair_names": True,
 }
 

@@ -111,6 +111,8 @@ class PgJobsSettings:
     inherit_tags: bool = False
     #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
     require_selection: bool = False
+    #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
+    require_grants: bool = False
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
     #: ``"refuse"`` or ``"allow"``.
     secrets: str = "warn"

@@ -21,6 +21,7 @@ from ..observability.database.schema import (
     explain_unusable,
     first_line,
 )
+from ..worker.role_checks import explain_unusable_for_worker
 from ..worker.startup_checks import explain_shortage as explain_shortage  # noqa: PLC0414
 
 logger = logging.getLogger("django_pgjobs")
@@ -39,18 +40,22 @@ _DELAYED_AFTER: Final = 2.0
 _POLL_EVERY: Final = 0.2
 
 
-def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
+def wait_for_schema(
+    alias: str, *, is_stopped: Callable[[], bool], is_worker: bool = False
+) -> None:
     """Wait until the server can be reached, then check the tables. Return early when stopped.
 
     An unresponsive server doesn't delay a shutdown, and is tried again after a timeout.
 
     Raises:
         CommandError: the tables are missing, outdated or hide rows, or psycopg is unsupported.
+            For a worker, also if it lacks grants that the settings require.
     """
+    explain = explain_unusable_for_worker if is_worker else explain_unusable
     pause = _FIRST_PAUSE
     while not is_stopped():
         try:
-            problem = TIMEOUTS.problem or _find_problem(alias, is_stopped)
+            problem = TIMEOUTS.problem or _find_problem(explain, alias, is_stopped)
         except OperationalError as error:
             logger.warning("The database cannot be reached, will retry: %s", first_line(error))
             _pause(pause, is_stopped)
@@ -69,6 +74,7 @@ def wait_for_schemas(
     is_stopped: Callable[[], bool],
     timeout: float = inf,
     on_delay: Callable[[], None] = lambda: None,
+    is_worker: bool = False,
 ) -> list[PgJobsSettings]:
     """Like ``wait_for_schema``, but wait for any one shard. Return those that are reachable.
 
@@ -80,7 +86,9 @@ def wait_for_schemas(
     """
     is_over, deadline = Event(), monotonic() + timeout
     delayed_at = monotonic() + _DELAYED_AFTER
-    wait_for = partial(wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped())
+    wait_for = partial(
+        wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped(), is_worker=is_worker
+    )
     with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
         checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
         # Wait in short intervals, so that signals are handled.
@@ -97,7 +105,9 @@ def wait_for_schemas(
     return [settings for check, settings in checks.items() if check in reached]
 
 
-def _find_problem(alias: str, is_stopped: Callable[[], bool]) -> str | None:
+def _find_problem(
+    explain: Callable[[str], str | None], alias: str, is_stopped: Callable[[], bool]
+) -> str | None:
     """Return why the tables can't be used. Return None if they can, or if stopped first.
 
     Signals don't interrupt a wait for the server, so the check runs in a separate thread, which is
@@ -107,7 +117,7 @@ def _find_problem(alias: str, is_stopped: Callable[[], bool]) -> str | None:
 
     def find() -> None:
         try:
-            answer.set_result(explain_unusable(alias))
+            answer.set_result(explain(alias))
         except Exception as error:
             answer.set_exception(error)
         finally:

@@ -127,6 +127,7 @@ def run_worker(
         reached = wait_for_schemas(
             options.served,
             is_stopped=lambda: stopper.is_stopped,
+            is_worker=True,
             timeout=timeout,
             on_delay=start_alerts,
         )
@@ -230,7 +231,12 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> Exit:
     with changing_logger("django_pgjobs"):
         log_to_stderr()
     with alerts_on_demand(options.served, maintains=maintains) as start_alerts:
-        wait_for_schemas(options.served, is_stopped=lambda: bool(received), on_delay=start_alerts)
+        wait_for_schemas(
+            options.served,
+            is_stopped=lambda: bool(received),
+            on_delay=start_alerts,
+            is_worker=True,
+        )
         for connection in connections.all(initialized_only=True):
             if not connection.in_atomic_block:
                 connection.close()

@@ -22,7 +22,7 @@ def list_process_roles(connection: Executor, *, is_worker: bool) -> list[tuple[s
 
 
 def list_missing_privileges(
-    connection: Executor, role: str, needed: Sequence[Privilege], functions: Iterable[str]
+    connection: Executor, role: str | None, needed: Sequence[Privilege], functions: Iterable[str]
 ) -> list[str]:
     """Return the objects that a role can't use. See sql/roles/list_missing_privileges.sql."""
     params = {

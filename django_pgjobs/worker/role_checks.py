@@ -1,19 +1,38 @@
-"""The startup check of database roles. It only warns, because most jobs run with stale grants."""
+"""The startup checks of database roles."""
 
 from __future__ import annotations
 
 import logging
 
 import psycopg
+from django.db import connections
 from django.utils import translation
 
-from ..administration.access.grants import explain_missing_policies, explain_stale_grants
-from ..conf import PgJobsSettings
+from ..administration.access.grants import (
+    explain_missing_policies,
+    explain_stale_grants,
+    list_missing_worker_grants,
+)
+from ..conf import PgJobsSettings, get_settings
+from ..observability.database.schema import explain_unusable
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.grants import may_maintain
 from .outages import describe
 
 logger = logging.getLogger("django_pgjobs")
+
+
+def explain_unusable_for_worker(alias: str) -> str | None:
+    """Return why a worker must not start on this database, or None if it may."""
+    if (problem := explain_unusable(alias)) or not get_settings().require_grants:
+        return problem
+    if not (names := list_missing_worker_grants(connections[alias])):
+        return None
+    return (
+        f"In database {alias!r}, the worker's role lacks privileges on {', '.join(names)}, so "
+        "jobs could fail or lose their output. Run manage.py pgjobs_roles again and apply its "
+        "script, or set PGJOBS['REQUIRE_GRANTS'] = False to start anyway."
+    )
 
 
 def check_roles(settings: PgJobsSettings, *, is_worker: bool, maintains: bool) -> None:

@@ -1,4 +1,4 @@
-"""After an upgrade without ``pgjobs_roles``, processes start, and say what is missing."""
+"""After an upgrade without ``pgjobs_roles``, processes say what is missing."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from django_pgjobs.management.role_script import ROLES
 from django_pgjobs.observability.database.role_checks import check_roles
 from tests.fix_workers import ROOT
 from tests.security.test_roles import Site, names_of, run_command
+from tools.recommended import RECOMMENDED
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -101,3 +102,24 @@ def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
         run_command(site, "worker", "pgjobs_worker", "--until-empty")
 
         assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
+
+
+def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site, tmp_path):
+    (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
+    worker = ["pgjobs_worker", "--until-empty", "--settings=strict", f"--pythonpath={tmp_path}"]
+    with site.connect("owner") as owner:
+        owner.execute(f"REVOKE INSERT ON pgjobs_output FROM {site.role('worker')}")
+        owner.execute("SELECT pgjobs_enqueue('tests.noop')")
+
+        code, (line,) = remedies_of(site, "worker", *worker)
+
+        assert code == 1
+        assert "pgjobs_output" in line
+        assert owner.execute("SELECT claims FROM jobs_active").fetchall() == [(0,)]
+
+        # What another role lacks is only worth a warning.
+        owner.execute(f"REVOKE DELETE ON pgjobs_output FROM {site.role('admin')}")
+        owner.execute(f"GRANT INSERT ON pgjobs_output TO {site.role('worker')}")
+        assert remedies_of(site, "worker", *worker)[0] == 0
+        assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
+        assert remedies_of(site, "owner", *worker)[0] == 0

@@ -63,6 +63,13 @@ def explain_stale_grants(
     ]
 
 
+def list_missing_worker_grants(connection: Executor) -> list[str]:
+    """Return the objects on which the session's role lacks a privilege that workers need."""
+    return list_missing_privileges(
+        connection, None, _privileges_of("worker"), callable_functions()
+    )
+
+
 def explain_missing_policies(connection: Executor) -> list[tuple[str, str]]:
     """Return the problem and its remedy if row-level security covers only some of the tables."""
     names = ", ".join(list_unprotected_tables(connection, ROW_RULES))
