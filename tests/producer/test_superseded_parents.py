@@ -60,3 +60,15 @@ def test_a_fallback_of_its_batch_still_needs_the_successor_to_succeed(approve):
     run_jobs()
 
     assert CompletedJob.objects.get(job_name=noop.name).status == "cancelled"
+
+
+def test_a_batch_forgets_an_outsider_whose_successor_is_a_member(approve):
+    approve.enqueue()
+    run_jobs()
+    batch = enqueue_batch([approve.prepare()])
+
+    approve.using(replace=True, batch=batch).enqueue()
+    run_jobs()
+
+    progress = batch.progress()
+    assert (progress.unfinished, progress.cancelled) == (1, 0)

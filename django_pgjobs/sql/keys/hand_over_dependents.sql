@@ -36,20 +36,24 @@ superseded AS MATERIALIZED (
     FROM found
     WHERE found.id NOT IN (SELECT memberships.id FROM memberships WHERE memberships.is_locked IS NULL)
 ),
-joining AS MATERIALIZED (
+leaving AS MATERIALIZED (
     SELECT memberships.batch_id, superseded.id, superseded.successor_id
     FROM superseded
     JOIN memberships ON memberships.id = superseded.id
     WHERE superseded.successor_id IS NOT NULL
-        AND memberships.batch_id IS DISTINCT FROM coalesce(
-            (SELECT job.batch_id FROM jobs_active AS job WHERE job.id = superseded.successor_id),
-            (SELECT job.batch_id FROM @finished_rows(ARRAY[superseded.successor_id]) AS job LIMIT 1),
-            (
-                SELECT kept.batch_id
-                FROM pgjobs_batch_outcomes AS kept
-                WHERE kept.batch_id = memberships.batch_id AND kept.job_id = superseded.successor_id
-            )
+),
+joining AS MATERIALIZED (
+    SELECT leaving.batch_id, leaving.id, leaving.successor_id
+    FROM leaving
+    WHERE leaving.batch_id IS DISTINCT FROM coalesce(
+        (SELECT job.batch_id FROM jobs_active AS job WHERE job.id = leaving.successor_id),
+        (SELECT job.batch_id FROM @finished_rows(ARRAY[leaving.successor_id]) AS job LIMIT 1),
+        (
+            SELECT kept.batch_id
+            FROM pgjobs_batch_outcomes AS kept
+            WHERE kept.batch_id = leaving.batch_id AND kept.job_id = leaving.successor_id
         )
+    )
 ),
 joined AS (
     UPDATE job_batches
@@ -58,9 +62,9 @@ joined AS (
         UNION
         SELECT joining.successor_id FROM joining WHERE joining.batch_id = job_batches.id
         EXCEPT
-        SELECT joining.id FROM joining
+        SELECT leaving.id FROM leaving
     ))
-    WHERE job_batches.id IN (SELECT joining.batch_id FROM joining)
+    WHERE job_batches.id IN (SELECT leaving.batch_id FROM leaving)
 ),
 detached AS (
     DELETE FROM job_dependencies AS edge
