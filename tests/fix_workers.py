@@ -81,10 +81,14 @@ class Process:
         """Send a signal."""
         self.popen.send_signal(number)
 
-    def send_together(self, *numbers: signal.Signals) -> None:
-        """Send signals that arrive at the same time: it is suspended until all have been sent."""
+    def suspend(self) -> None:
+        """Send SIGSTOP and wait for it: other threads run on until one has taken the signal."""
         self.send(signal.SIGSTOP)
         wait_until(lambda: state_of(self.pid) == "T", "it is stopped")
+
+    def send_together(self, *numbers: signal.Signals) -> None:
+        """Send signals that arrive at the same time: it is suspended until all have been sent."""
+        self.suspend()
         for number in (*numbers, signal.SIGCONT):
             self.send(number)
 

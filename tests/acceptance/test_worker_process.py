@@ -97,12 +97,12 @@ def test_a_worker_stopped_past_its_lease_cannot_finish_its_job(processes, tmp_pa
     processes.maintenance()
     zombie = processes.worker()
     processes.wait_for_start(job.id)
-    zombie.send(signal.SIGSTOP)
+    zombie.suspend()
     owner = processes.worker()
     processes.wait_for_start(job.id, claim=2)
 
     # The zombie ends its handler first, while the other one still owns the job.
-    owner.send(signal.SIGSTOP)
+    owner.suspend()
     gate.touch()
     zombie.send(signal.SIGCONT)
     wait_until(lambda: "lease lost" in zombie.output(), "the zombie hears of its loss")
