@@ -37,6 +37,7 @@ from django.db import OperationalError, connections
 from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
+from .observability.database.schema import explain_unusable
 from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
@@ -208,12 +209,12 @@ class EmbeddedWorker:
 
     def _run_if_usable(self, run: Callable[[], object]) -> None:
         # This imports the models.
-        from .worker.role_checks import explain_unusable_for_worker  # noqa: PLC0415
+        from .worker.role_checks import explain_required_grants  # noqa: PLC0415
 
         for settings in self.options.served:
             # If the database is down, the worker and maintenance wait for it themselves.
-            with suppress(OperationalError), closing(connections[settings.database]):
-                if problem := explain_unusable_for_worker(settings.database):
+            with suppress(OperationalError), closing(connections[alias := settings.database]):
+                if problem := explain_unusable(alias) or explain_required_grants(alias):
                     logger.error("the embedded worker cannot run jobs. %s", problem)
                     return
         run()

@@ -21,7 +21,7 @@ from ..observability.database.schema import (
     explain_unusable,
     first_line,
 )
-from ..worker.role_checks import explain_unusable_for_worker
+from ..worker.role_checks import explain_required_grants
 from ..worker.startup_checks import explain_shortage as explain_shortage  # noqa: PLC0414
 
 logger = logging.getLogger("django_pgjobs")
@@ -51,11 +51,10 @@ def wait_for_schema(
         CommandError: the tables are missing, outdated or hide rows, or psycopg is unsupported.
             For a worker, also if it lacks grants that the settings require.
     """
-    explain = explain_unusable_for_worker if is_worker else explain_unusable
     pause = _FIRST_PAUSE
     while not is_stopped():
         try:
-            problem = TIMEOUTS.problem or _find_problem(explain, alias, is_stopped)
+            problem = TIMEOUTS.problem or _find_problem(alias, is_stopped, is_worker=is_worker)
         except OperationalError as error:
             logger.warning("The database cannot be reached, will retry: %s", first_line(error))
             _pause(pause, is_stopped)
@@ -105,9 +104,7 @@ def wait_for_schemas(
     return [settings for check, settings in checks.items() if check in reached]
 
 
-def _find_problem(
-    explain: Callable[[str], str | None], alias: str, is_stopped: Callable[[], bool]
-) -> str | None:
+def _find_problem(alias: str, is_stopped: Callable[[], bool], *, is_worker: bool) -> str | None:
     """Return why the tables can't be used. Return None if they can, or if stopped first.
 
     Signals don't interrupt a wait for the server, so the check runs in a separate thread, which is
@@ -117,7 +114,8 @@ def _find_problem(
 
     def find() -> None:
         try:
-            answer.set_result(explain(alias))
+            problem = explain_unusable(alias)
+            answer.set_result(problem or (explain_required_grants(alias) if is_worker else None))
         except Exception as error:
             answer.set_exception(error)
         finally:

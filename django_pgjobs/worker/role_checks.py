@@ -14,7 +14,6 @@ from ..administration.access.grants import (
     list_missing_worker_grants,
 )
 from ..conf import PgJobsSettings, get_settings
-from ..observability.database.schema import explain_unusable
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.grants import may_maintain
 from .outages import describe
@@ -22,10 +21,10 @@ from .outages import describe
 logger = logging.getLogger("django_pgjobs")
 
 
-def explain_unusable_for_worker(alias: str) -> str | None:
-    """Return why a worker must not start on this database, or None if it may."""
-    if (problem := explain_unusable(alias)) or not get_settings().require_grants:
-        return problem
+def explain_required_grants(alias: str) -> str | None:
+    """Return which grants keep a worker from starting on this database, or None if none do."""
+    if not get_settings().require_grants:
+        return None
     if not (names := list_missing_worker_grants(connections[alias])):
         return None
     return (
