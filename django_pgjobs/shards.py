@@ -103,18 +103,11 @@ def ask_for(job_id: int, read: Callable[[], T | None]) -> T | None:
     Raises:
         ShardUnavailable: the job may be on an unreachable shard.
     """
-    if not get_settings().shards:
-        return read()
-    errors: dict[str, Exception] = {}
-    # Two passes, because the job may move to a shard that was already checked.
-    for alias in 2 * _likeliest_first(job_id):
-        if alias not in errors:
-            with on_shard(alias), noting_outage(alias, errors):
-                if (found := read()) is not None:
-                    return found
-    if errors:
-        raise ShardUnavailable(errors)
-    return None
+
+    def answer(missing: list[int]) -> dict[int, T]:
+        return {} if (found := read()) is None else {job_id: found}
+
+    return ask_for_many([job_id], answer).get(job_id)
 
 
 def ask_for_many(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[int, T]:
@@ -126,7 +119,7 @@ def _search(ids: list[int], read: Callable[[list[int]], dict[int, T]]) -> dict[i
     found: dict[int, T] = {}
     errors: dict[str, Exception] = {}
     origins = [_likeliest_first(job_id)[0] for job_id in ids]
-    # Two passes, as in ask_for.
+    # Two passes, because a job may move to a shard that was already checked.
     for alias in 2 * list(dict.fromkeys([*origins, *get_shards()])):
         missing = [job_id for job_id in ids if job_id not in found]
         if missing and alias not in errors:
