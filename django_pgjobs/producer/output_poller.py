@@ -59,7 +59,7 @@ def _take_next(key: tuple[int, str]) -> _ByTenant:
         return requests
 
 
-def _answer(alias: str, requests: _Requests, tenant: str | None = None) -> None:
+def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
     try:
         with on_shard(alias), reading_as(tenant, alias):
             found = find_output(list(requests.values()))
