@@ -201,7 +201,7 @@ def test_a_missing_key_is_an_error_only_for_the_values(letter, keys, admin_clien
     assert all("ENCRYPTION_KEYS" in text for text in shown(job, admin_client))
     assert reencrypt().unreadable == 1
     requests = {Future(): (one.id, Position()) for one in (job, other)}
-    _answer("default", requests)
+    _answer("default", requests, tenant=None)
     assert [one.exception() is None for one in requests] == [False, True]
 
 
