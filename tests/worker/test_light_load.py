@@ -9,6 +9,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.conf import get_settings
+from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.sql import statement
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import execute
@@ -29,15 +30,15 @@ CLAIM, POLL = "claim_jobs_of_tenant", "poll_queues"
 class IdleWorker:
     """A claimer on a simulated clock. The jobs that it claims stay in flight."""
 
-    def __init__(self, queues, listen):
+    def __init__(self, queues, listen, registry=None, concurrency=50):
         options = WorkerOptions(
             queues=dict.fromkeys(queues, 1),
             is_strict=False,
-            concurrency=50,
+            concurrency=concurrency,
             async_concurrency=1,
             settings=replace(get_settings(), poll_interval=timedelta(seconds=1), listen=listen),
         )
-        (self.feed,) = Worker(options, registry_of())._feeds
+        (self.feed,) = Worker(options, registry or registry_of())._feeds
         self.now = self.wake_at = 1000.0
         self.sent = []
 
@@ -72,11 +73,11 @@ def new_worker(tables, monkeypatch):
     """Return a function that makes a worker which has served each queue, and has just polled."""
     with ExitStack() as stack:
 
-        def new_worker(queues=("default", "mail"), *, listen=True):
+        def new_worker(queues=("default", "mail"), *, listen=True, **options):
             for module in (chores, idleness, queue_order, tally, unblocker):
                 monkeypatch.setattr(module, "monotonic", lambda: worker.now if worker else 0.0)
             worker = None
-            worker = IdleWorker(queues, listen)
+            worker = IdleWorker(queues, listen, **options)
             monkeypatch.setattr(Session, "round_trip", 0.0)
             monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
             monkeypatch.setattr(execute, "statement", worker.record)
@@ -118,6 +119,32 @@ def test_one_wake_up_serves_every_notified_queue(new_worker):
 
     assert worker.run() == [CLAIM, CLAIM]
     assert all(map(worker.has, jobs))
+
+
+def test_a_slot_that_becomes_free_during_a_claim_is_filled(new_worker, monkeypatch):
+    async def fetch(): ...
+
+    def finish_before_staging(name):
+        if name == "claim/stage_jobs" and worker.has(first):
+            worker.feed.in_flight.remove(worker.feed.in_flight.all())
+        return statement(name)
+
+    monkeypatch.setattr(Worker, "_submit", lambda self, attempts: None)
+    registry = registry_of()
+    registry.add(JobDefinition(name="fetch", function=fetch, queue="async"))
+    # Such a worker has no bypass, which would find the job too.
+    worker = new_worker(["default", "async"], registry=registry, concurrency=1)
+    for _ in range(3):
+        worker.feed.in_flight.remove(worker.feed.in_flight.all())
+        worker.run(1)
+    first, second = worker.notify(), worker.notify()
+    worker.feed.claimer.take_step()
+    assert worker.has(first)
+
+    monkeypatch.setattr(execute, "statement", finish_before_staging)
+    worker.run()
+
+    assert worker.has(second)
 
 
 def test_a_job_that_was_locked_for_a_moment_does_not_wait_for_the_poll(new_worker, connection):

@@ -163,6 +163,7 @@ class Claimer(ServiceThread):
         """Claim if there is room. Even without room, hand over capped tenants' free slots."""
         order = self._context.order
         self._caps.before_claim()
+        self._sleeper.before_claim()
         jobs = self._fetcher.fetch(has_room=has_room) if has_turn else []
         if has_turn:
             wants_more = bool(jobs) and not (order.is_empty or order.expected == set())

@@ -154,6 +154,12 @@ class Sleeper(IdleBackoff):
         self._bypass = bypass
         #: Queues that the listener's thread has received a notification for.
         self.notified: set[str] = set()
+        self._skipped: frozenset[str] = frozenset()
+
+    def before_claim(self) -> None:
+        """Note the queues that the claim may skip, because their pools are full."""
+        served = self._context.order.served
+        self._skipped = served - self._context.capacity.with_free_slots(served)
 
     def apply_notifications(self) -> None:
         """Stop treating the notified queues as empty."""
@@ -171,9 +177,11 @@ class Sleeper(IdleBackoff):
         capacity, order = self._context.capacity, self._context.order
         free = capacity.with_free_slots(order.served)
         full = order.served - free
+        # A slot may have become free since the claim, and nobody announces its jobs again.
+        unread, self._skipped = full | self._skipped, frozenset()
 
         def has_new_slot() -> bool:
-            return bool(capacity.with_free_slots(full)) or self._bypass.is_ready()
+            return bool(capacity.with_free_slots(unread)) or self._bypass.is_ready()
 
         if self.is_marked_for(full):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
