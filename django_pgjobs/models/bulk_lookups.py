@@ -7,8 +7,7 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from ..states import JobStatus
-from .jobs import ActiveJob, BaseJob, CompletedJob, JobAttempt, find_error
+from .jobs import ActiveJob, BaseJob, CompletedJob
 
 
 def find_many(
@@ -33,23 +32,3 @@ def find_many(
         read(ActiveJob, missing)
         read(CompletedJob, set(times))
     return jobs
-
-
-def find_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
-    """Like ``find_error``, by job id, with at most one query."""
-    errors = {job.id: find_error(job) for job in jobs if isinstance(job, CompletedJob)}
-    tried = {
-        job.id: job
-        for job in jobs
-        if job.id not in errors and job.claims > int(job.status == JobStatus.RUNNING)
-    }
-    if tried:
-        failures = JobAttempt.objects.filter(
-            job_id__in=list(tried),
-            error_class__isnull=False,
-            finished_at__gte=min(job.created_at for job in tried.values()),
-        ).only("job_id", "generation", "error_message", "error_class")
-        for last in failures.order_by("job_id", "-claim").distinct("job_id"):
-            if last.generation == tried[last.job_id].generation:
-                errors[last.job_id] = last.error_message or last.error_class
-    return errors

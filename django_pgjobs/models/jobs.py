@@ -279,25 +279,34 @@ def _places_to_look(job_id: int) -> Iterator[tuple[type[BaseJob], dict[str, date
     yield ActiveJob, {}
 
 
-def _recorded_attempts(job: ActiveJob | CompletedJob) -> models.QuerySet[JobAttempt]:
-    """Return a job's attempts, from the partitions of its lifetime if all of them are there."""
-    anywhere = JobAttempt.objects.filter(job_id=job.id)
-    nearby = anywhere.filter(finished_at__gte=job.created_at)
-    if isinstance(job, CompletedJob):
-        nearby = nearby.filter(finished_at__lte=job.completed_at)
-    ended = job.claims - (job.status in _ATTEMPTS_WITHOUT_ROW)
-    return anywhere if ended and nearby.filter(claim__lte=ended).count() < ended else nearby
+def _recorded_attempts(*jobs: ActiveJob | CompletedJob) -> models.QuerySet[JobAttempt]:
+    """Return the jobs' attempts, from the partitions of their lifetimes if all are there."""
+    anywhere = JobAttempt.objects.filter(job_id__in=[job.id for job in jobs])
+    nearby = anywhere.filter(finished_at__gte=min(job.created_at for job in jobs))
+    ends = [job.completed_at for job in jobs if isinstance(job, CompletedJob)]
+    if len(ends) == len(jobs):
+        nearby = nearby.filter(finished_at__lte=max(ends))
+    counts = [_count_recorded(job) for job in jobs]
+    has_gaps = any(counts) and nearby.filter(claim__lte=max(counts)).count() < sum(counts)
+    return anywhere if has_gaps else nearby
 
 
-def find_error(job: ActiveJob | CompletedJob) -> str | None:
-    """Return the latest error message of a job that has not succeeded, since its last redrive."""
-    if isinstance(job, CompletedJob):
-        return job.error_message or job.error_class
-    if job.claims == int(job.status == JobStatus.RUNNING):
-        return None  # No attempt has finished yet.
-    failures = _recorded_attempts(job).filter(generation=job.generation, error_class__isnull=False)
-    last = failures.order_by("-claim").only("error_message", "error_class").first()
-    return (last.error_message or last.error_class) if last else None
+def _count_recorded(job: ActiveJob | CompletedJob) -> int:
+    return job.claims - (job.status in _ATTEMPTS_WITHOUT_ROW)
+
+
+def find_errors(*jobs: ActiveJob | CompletedJob) -> dict[int, str | None]:
+    """Return the latest error of each job that has not succeeded, since its last redrive."""
+    sources: dict[int, CompletedJob | JobAttempt] = {
+        job.id: job for job in jobs if isinstance(job, CompletedJob)
+    }
+    if tried := {job.id: job for job in jobs if job.id not in sources and _count_recorded(job)}:
+        failures = _recorded_attempts(*tried.values()).filter(error_class__isnull=False)
+        latest = failures.order_by("job_id", "-claim").distinct("job_id")
+        for last in latest.only("job_id", "generation", "error_message", "error_class"):
+            if last.generation == tried[last.job_id].generation:
+                sources[last.job_id] = last
+    return {job_id: one.error_message or one.error_class for job_id, one in sources.items()}
 
 
 def _last_attempt(job: Any) -> JobAttempt:

@@ -58,25 +58,26 @@ def read_states(job_ids: Iterable[int]) -> dict[int, JobState]:
 
 
 def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
-    from ..models.jobs import find_among, find_error  # noqa: PLC0415
+    from ..models.jobs import find_among, find_errors  # noqa: PLC0415
 
     connection = connections[get_settings().database]
     has_details = needs_details or may_read_details(connection)
     with noting_failure(connection):
         if (job := find_among(_tables(has_details=has_details), job_id)) is None:
             return None
-        error = find_error(job) if has_details else None
+        error = find_errors(job).get(job.id) if has_details else None
     return _state_of(job, error, has_details=has_details)
 
 
 def _find_states(ids: list[int]) -> dict[int, JobState]:
-    from ..models.bulk_lookups import find_errors, find_many  # noqa: PLC0415
+    from ..models.bulk_lookups import find_many  # noqa: PLC0415
+    from ..models.jobs import find_errors  # noqa: PLC0415
 
     connection = connections[get_settings().database]
     has_details = may_read_details(connection)
     with noting_failure(connection):
         jobs = find_many(_tables(has_details=has_details), ids)
-        errors = find_errors(jobs) if has_details else {}
+        errors = find_errors(*jobs) if has_details else {}
     return {job.id: _state_of(job, errors.get(job.id), has_details=has_details) for job in jobs}
 
 

@@ -10,9 +10,9 @@ from django.db.models import F
 
 from django_pgjobs import aget_jobs, get_job, get_jobs
 from django_pgjobs.exceptions import ShardUnavailable
-from django_pgjobs.models import CompletedJob
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
-from tests.app.jobs import Broken, noop
+from tests.app.jobs import Broken, fail_once, noop
 
 from .conftest import ABROAD, AT_HOME, down
 
@@ -41,8 +41,18 @@ def test_a_few_queries_read_what_get_job_reads(declare, django_assert_num_querie
     ids = [job.id for job in reversed([*jobs, noop.enqueue()])]
     expected = [facts(get_job(one)) for one in ids]
 
-    with django_assert_num_queries(4):
+    with django_assert_num_queries(5):
         assert [facts(job) for job in get_jobs(ids).values()] == expected
+
+
+def test_an_error_is_found_after_the_clock_was_set_back():
+    job = fail_once.enqueue()
+    run_jobs(raise_errors=False)
+    error = job.error
+    ActiveJob.objects.update(created_at=F("created_at") + timedelta(hours=1))
+
+    assert error
+    assert get_jobs([job.id])[job.id].error == error
 
 
 def test_unknown_and_invalid_ids_are_left_out():
