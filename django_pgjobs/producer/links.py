@@ -100,22 +100,20 @@ def _parents_of(
 ) -> list[Dependency]:
     """Return a job's parents, adding the non-members that hold keys of its parent batches.
 
-    A parent that occurs twice keeps the stricter condition.
-
     Raises:
         InvalidOption: a parent would have to both succeed and fail.
     """
     parents = {one.parent_id: one for one in named}
     for batch in named:
         for job_id in outsiders.get(batch.parent_id, ()):
-            wants = parents[job_id].wants if job_id in parents else "end"
-            if (wants, batch.wants) == ("failure", "success"):
+            implied = Dependency(job_id, False, batch.wants)
+            known = parents.get(job_id, implied)
+            if (known.wants, batch.wants) == ("failure", "success"):
                 raise InvalidOption(
                     f"{job.job_name} waits for job {job_id} to fail, but also for it to succeed, "
                     f"because it holds the key of a job in batch {batch.parent_id}."
                 )
-            if wants == "end":
-                parents[job_id] = Dependency(job_id, False, batch.wants)
+            parents[job_id] = known.stricter(implied)
     return list(parents.values())
 
 

@@ -92,15 +92,13 @@ def follow_successors(
             (edge[0], replace(edges.pop(edge), parent_id=successors[edge[1]])) for edge in moves
         ]
         for job_id, one in moved:
-            wants = edges.setdefault((job_id, one.parent_id), one).wants
-            if {wants, one.wants} == {"success", "failure"}:
+            known = edges.get((job_id, one.parent_id), one)
+            if {known.wants, one.wants} == {"success", "failure"}:
                 raise InvalidOption(
                     f"A job can't wait for job {one.parent_id} both to succeed and to fail. That "
                     "job has superseded another of the parents, so pass only one of them."
                 )
-            # A parent that occurs twice keeps the stricter condition.
-            if wants == "end":
-                edges[job_id, one.parent_id] = one
+            edges[job_id, one.parent_id] = known.stricter(one)
         ids = {one.parent_id for _, one in moved}
     return [(job_id, one) for (job_id, _), one in edges.items()]
 

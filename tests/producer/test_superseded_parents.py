@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+
 import pytest
 from django.db import transaction
 
-from django_pgjobs import Cancel, JobContext, enqueue_batch
+from django_pgjobs import Cancel, JobContext, Snooze, enqueue_batch
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
@@ -72,3 +74,28 @@ def test_a_batch_forgets_an_outsider_whose_successor_is_a_member(approve):
 
     progress = batch.progress()
     assert (progress.unfinished, progress.cancelled) == (1, 0)
+
+
+@pytest.mark.parametrize("succeeds", [True, False])
+@pytest.mark.parametrize(
+    "options", list(permutations(["after", "after_failed", "after_ended"], 2))
+)
+def test_a_dependent_of_both_jobs_keeps_both_conditions(declare, settings, options, succeeds):
+    settings.PGJOBS = {"FULL_REPLACE": True}
+    dependents = []
+
+    @declare(unique_by=[])
+    def review(context: JobContext, is_new: bool) -> None:
+        if not is_new:
+            new = review.using(replace=True).enqueue(True)
+            parents = dict(zip(options, (context.id, new), strict=True))
+            dependents.append(noop.using(**parents).enqueue())
+            raise Snooze(600)
+        if not succeeds:
+            raise Cancel("Refused.")
+
+    review.enqueue(False)
+    run_jobs()
+
+    is_unmet = ("after_failed" if succeeds else "after") in options
+    assert [job.status for job in dependents] == ["cancelled" if is_unmet else "completed"]

@@ -7,7 +7,7 @@
 --
 -- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for each superseded job.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, and the jobs' rows of job_dependencies, until commit.
--- Index   jobs_active_pkey, job_dependencies_parent
+-- Index   jobs_active_pkey, job_dependencies_parent, job_dependencies_pkey
 WITH found AS MATERIALIZED (
     SELECT job.id,
         job.batch_id,
@@ -74,18 +74,37 @@ detached AS (
         AND NOT @is_hook(edge)
     RETURNING edge.job_id, superseded.id, superseded.successor_id, edge.wants
 ),
+moved AS MATERIALIZED (
+    SELECT detached.job_id, detached.id, detached.successor_id, detached.wants FROM detached
+    UNION ALL
+    SELECT edge.job_id, joining.id, joining.successor_id, edge.wants
+    FROM joining
+    JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
+),
+-- A dependent may already wait for the successor. Workers may not update its row, so it is written again.
+displaced AS (
+    DELETE FROM job_dependencies AS edge
+    USING moved
+    WHERE edge.job_id = moved.job_id AND edge.parent_id = moved.successor_id AND edge.wants <> moved.wants
+    RETURNING edge.job_id, moved.id, moved.successor_id, edge.wants
+),
+-- The stricter condition sorts last: see Dependency.stricter.
+conditions AS MATERIALIZED (
+    SELECT edge.job_id, edge.id, edge.successor_id, edge.wants,
+        max(edge.wants) OVER (PARTITION BY edge.job_id, edge.successor_id) AS strictest
+    FROM (TABLE moved UNION ALL TABLE displaced) AS edge
+),
 -- The successor may have left the history: see keep_successors.
 attached AS (
     INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status, fingerprint, result)
-    SELECT moved.job_id, moved.successor_id, false, moved.wants, kept.status, kept.fingerprint, kept.result
-    FROM (
-        SELECT detached.job_id, detached.id, detached.successor_id, detached.wants FROM detached
-        UNION ALL
-        SELECT edge.job_id, joining.id, joining.successor_id, edge.wants
-        FROM joining
-        JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
-    ) AS moved
-    LEFT JOIN pgjobs_batch_outcomes AS kept ON kept.batch_id = -moved.id AND kept.job_id = moved.successor_id
+    SELECT edge.job_id, edge.successor_id, false, edge.strictest, kept.status, kept.fingerprint, kept.result
+    FROM conditions AS edge
+    LEFT JOIN pgjobs_batch_outcomes AS kept ON kept.batch_id = -edge.id AND kept.job_id = edge.successor_id
+    UNION ALL
+    -- If it must succeed, another parent must fail. The superseded job keeps that condition, and never meets it.
+    SELECT edge.job_id, edge.id, false, edge.wants, NULL, NULL, NULL
+    FROM conditions AS edge
+    WHERE edge.wants = 'failure' AND edge.strictest = 'success'
     ON CONFLICT DO NOTHING
 )
 SELECT superseded.id, superseded.successor_id, superseded.gates

@@ -33,6 +33,10 @@ class Dependency:
     is_batch: bool
     wants: str
 
+    def stricter(self, other: Dependency) -> Dependency:
+        """Return which of two dependencies on one parent counts: success, failure, then end."""
+        return max(self, other, key=lambda one: one.wants)
+
 
 @dataclass(frozen=True, slots=True)
 class AddedDependency:
