@@ -8,6 +8,7 @@ from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
 from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
+from time import monotonic
 from typing import Any
 
 from django.dispatch import Signal
@@ -51,6 +52,7 @@ class Attempt:
         scope: The variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
         is_withdrawn: A limit was exhausted after its admission, so its pool must requeue it.
+        start_by: When the first job of its call expires, if the call had to wait for a slot.
         lock: Guards the phase, the outcome and the unsent signals.
     """
 
@@ -69,6 +71,7 @@ class Attempt:
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
     is_withdrawn: bool = False
+    start_by: float | None = None
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def advance(self, phase: Phase) -> bool:
@@ -91,6 +94,12 @@ class Attempt:
         if (is_first := self.advance(Phase.SUBMITTED)) and self.record and self.outcome:
             self.record(self, self.outcome)
         return is_first
+
+    @property
+    def may_start(self) -> bool:
+        """If not, its pool requeues it. The database decides what becomes of an expired job."""
+        is_late = self.start_by is not None and monotonic() >= self.start_by
+        return not (is_late or self.is_withdrawn or self.context.is_stopping)
 
     @property
     def has_begun(self) -> bool:
@@ -227,6 +236,10 @@ class AttemptsInFlight:
             for pool, calls in _calls_by_pool(attempts):
                 self._loads[pool].add(len(calls))
                 self._loads[pool].forecast.add([one.job.job_name for one in calls])
+            for attempt in attempts:
+                if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
+                    first, start_by = attempt.together[0], monotonic() + attempt.job.expires_in
+                    first.start_by = min(start_by, first.start_by or start_by)
 
     def remove(self, attempts: Iterable[Attempt]) -> None:
         """Remove attempts whose outcome has been recorded or rejected."""

@@ -233,7 +233,13 @@ def test_a_claim_reaches_the_context_in_a_child_process(filled, connection, clai
 def test_a_claimed_job_has_its_fields_in_the_order_of_the_list():
     listed = [column.name for column in columns_of(CLAIMED)]
 
-    assert ClaimedJob.__match_args__ == (*listed, "refused_by", "waited_ms", "created_us")
+    assert ClaimedJob.__match_args__ == (
+        *listed,
+        "refused_by",
+        "waited_ms",
+        "created_us",
+        "expires_in",
+    )
 
 
 ENDINGS = {

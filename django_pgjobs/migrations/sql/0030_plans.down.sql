@@ -6,11 +6,11 @@ DROP FUNCTION pgjobs_plan_complete_jobs_fbbeab15;
 
 DROP FUNCTION pgjobs_plan_list_fronts_9ba3bcec;
 
-DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec;
+DROP FUNCTION pgjobs_plan_claim_jobs_of_tenant_f8132177;
 
-DROP FUNCTION pgjobs_plan_claim_jobs_by_name_284380fb;
+DROP FUNCTION pgjobs_plan_claim_jobs_by_name_b353302b;
 
-DROP FUNCTION pgjobs_plan_claim_jobs_5cb80d76;
+DROP FUNCTION pgjobs_plan_claim_jobs_da981369;
 
 CREATE OR REPLACE FUNCTION pgjobs_enqueue(
     job_name         text,

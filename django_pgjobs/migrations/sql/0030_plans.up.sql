@@ -250,8 +250,8 @@ BEGIN
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_claim_jobs_5cb80d76(bigint, text, integer, timestamptz, integer, float8, integer, boolean, integer, float8, text, interval)
-RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "last_tenant" bigint, "carry" bigint, "reach" double precision, "mean_weight" double precision, "sole_tenant" bigint, "is_truncated" boolean, "capped" bigint[])
+CREATE FUNCTION pgjobs_plan_claim_jobs_da981369(bigint, text, integer, timestamptz, integer, float8, integer, boolean, integer, float8, text, interval)
+RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "expires_in" double precision, "last_tenant" bigint, "carry" bigint, "reach" double precision, "mean_weight" double precision, "sole_tenant" bigint, "is_truncated" boolean, "capped" bigint[])
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
@@ -436,9 +436,10 @@ claimed AS (
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
         ) AS waited_ms,
-        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us
+        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us,
+        CASE WHEN job.expires_at > job.locked_at THEN date_part('epoch', job.expires_at) - date_part('epoch', job.locked_at) END AS expires_in
 )
-SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us, seen.last_tenant, seen.carry, seen.reach,
+SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us, claimed.expires_in, seen.last_tenant, seen.carry, seen.reach,
     seen.mean_weight, seen.sole_tenant, seen.is_truncated, seen.capped
 FROM claimed
 FULL JOIN (
@@ -456,8 +457,8 @@ FULL JOIN (
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_claim_jobs_by_name_284380fb(jsonb, text, text, interval)
-RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint)
+CREATE FUNCTION pgjobs_plan_claim_jobs_by_name_b353302b(jsonb, text, text, interval)
+RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "expires_in" double precision)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
@@ -536,15 +537,16 @@ claimed AS (
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
         ) AS waited_ms,
-        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us
+        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us,
+        CASE WHEN job.expires_at > job.locked_at THEN date_part('epoch', job.expires_at) - date_part('epoch', job.locked_at) END AS expires_in
 )
-SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us
+SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us, claimed.expires_in
 FROM claimed;
 END
 $$;
 
-CREATE FUNCTION pgjobs_plan_claim_jobs_of_tenant_0357fcec(text, bigint, timestamptz, integer, text, interval)
-RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "served" bigint, "is_alone" boolean, "is_capped" boolean, "is_drained" boolean, "next_due" interval)
+CREATE FUNCTION pgjobs_plan_claim_jobs_of_tenant_f8132177(text, bigint, timestamptz, integer, text, interval)
+RETURNS TABLE ("id" bigint, "job_name" text, "tenant_id" bigint, "queue_name" text, "priority" smallint, "claim_order" bigint, "fence_token" bigint, "attempt" integer, "max_attempts" integer, "claims" integer, "payload" text, "payload_version" smallint, "meta" text, "losses" smallint, "group_key" text, "refused_by" text, "waited_ms" bigint, "created_us" bigint, "expires_in" double precision, "served" bigint, "is_alone" boolean, "is_capped" boolean, "is_drained" boolean, "next_due" interval)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 BEGIN
@@ -641,9 +643,10 @@ claimed AS (
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
         ) AS waited_ms,
-        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us
+        (date_part('epoch', job.created_at) * 1000000)::bigint AS created_us,
+        CASE WHEN job.expires_at > job.locked_at THEN date_part('epoch', job.expires_at) - date_part('epoch', job.locked_at) END AS expires_in
 )
-SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us, seen.served, seen.is_alone, seen.is_capped, seen.is_drained, seen.next_due
+SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority, claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims, claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key, claimed.refused_by, claimed.waited_ms, claimed.created_us, claimed.expires_in, seen.served, seen.is_alone, seen.is_capped, seen.is_drained, seen.next_due
 FROM claimed
 FULL JOIN (
     SELECT served.tenant_id AS served,

@@ -146,7 +146,7 @@ class ProcessRunner:
             self._attempt, self._is_cancelled = attempt, False
         try:
             # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
-            if attempt.context._stop_reason or attempt.context.is_stopping or attempt.is_withdrawn:
+            if attempt.context._stop_reason or not attempt.may_start:
                 decide(attempt, released(attempt))
             elif attempt.advance(Phase.RUNNING):
                 self._run_in(process, attempt)

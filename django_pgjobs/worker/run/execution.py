@@ -89,7 +89,7 @@ class _Driver:
     def _take(self, chunk: Chunk) -> JobDefinition | None:
         """Return the definition to run, or requeue the jobs and return None."""
         first = chunk[0]
-        if first.outcome is not None or first.is_withdrawn or first.context.is_stopping:
+        if first.outcome is not None or not first.may_start:
             end(chunk)
             return None
         if (definition := self.registry.find(first.job.job_name)) is None:
