@@ -118,8 +118,10 @@ class Reaper:
         overdue = expired
         if expired and self._has_restarted(clock):
             overdue = list_expiring_leases(connection, by=clock.now - clock.uptime)
+        # An earlier grace period hides that its leases had expired.
+        is_waiting = _is_open(connection, self._waits_until, clock.now)
         extended = grant_grace(connection, grace=grace, now=clock.now)
-        self._waits_until = until if overdue else None
+        self._waits_until = until if overdue or is_waiting else None
         self._pauses_until = until if set(expired) - set(extended) else None
         return Report(notes={"grace": len(extended)} if extended else {})
 

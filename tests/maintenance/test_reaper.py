@@ -9,6 +9,7 @@ import pytest
 from django_pgjobs import signals
 from django_pgjobs.maintenance.reaper import Reaper, _has_gap
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.maintenance.upkeep import record_reaper_run
 from django_pgjobs.store.monitoring.minutes import read_history
 from django_pgjobs.store.monitoring.statistics import read_statistics
 from tests import factories
@@ -112,6 +113,17 @@ def test_after_a_server_start_every_lease_gets_a_grace_period(connection):
     job.refresh_from_db()
     assert job.status == JobStatus.RUNNING
     assert job.lease_expires > factories.server_now() + timedelta(days=3649)
+
+
+def test_a_single_run_keeps_waiting_through_a_second_grace_period(connect, connection):
+    reaper = make_reaper()
+    factories.running_job(lease_expired_by=2 * LEASE)
+    assert reaper.run_once(connection, batch_size=10).is_waiting
+    record_reaper_run(connection, at=factories.server_now() - LEASE)
+
+    report = reaper.run_once(connect(), batch_size=10)
+
+    assert (report.notes, report.is_waiting) == ({"grace": 1}, True)
 
 
 def test_after_a_reaper_error_every_lease_gets_a_grace_period(connect, connection, reaper):
