@@ -235,6 +235,29 @@ def test_a_role_needs_no_new_grant(opted_in, may_read):
     assert CompletedJob.objects.get().max_attempts == 1
 
 
+def test_a_role_with_column_grants_enqueues_and_takes_an_expired_key():
+    expired = job(name="pay")(succeed).using(idempotency_key="k", expires=60).enqueue(order=7)
+    advance("1h")
+    role = f"{connection.settings_dict['NAME']}_columns"
+    with connection.cursor() as cursor:
+        cursor.execute(f"""
+            CREATE ROLE {role};
+            GRANT SELECT (id, tenant_id, job_name, idempotency_key, expires_at, started_at, meta),
+                UPDATE (idempotency_key, meta),
+                INSERT (epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority,
+                    priority_worth, job_name, queue_name, idempotency_key, group_key, payload,
+                    payload_version)
+                ON jobs_active TO {role};
+            GRANT SELECT ON queue_config TO {role};
+            GRANT ALL ON SEQUENCE jobs_epoch, jobs_id TO {role};
+            SET LOCAL ROLE {role};
+            SELECT pgjobs_enqueue('pay', idempotency_key => 'k');
+            RESET ROLE
+        """)
+
+    assert ActiveJob.objects.get(idempotency_key="k").id > expired.id
+
+
 @pytest.mark.parametrize("has_code", [True, False])
 @pytest.mark.parametrize("given", [{}, {"max_attempts": 5}])
 def test_a_stored_schedule_follows_a_later_declaration(opted_in, has_code, given):

@@ -22,7 +22,7 @@ DECLARE
     due timestamptz := statement_timestamp() + greatest(delay, interval '0');
     job_id bigint;
     declared pgjobs_declarations;
-    new_meta jsonb;
+    is_provisional boolean;
     holder_id bigint;
     former_id bigint;
 BEGIN
@@ -34,9 +34,8 @@ BEGIN
     IF has_table_privilege('pgjobs_declarations'::text, 'SELECT') THEN
         SELECT * INTO declared FROM pgjobs_declarations AS known WHERE known.job_name = job_name;
     END IF;
-    IF declared.job_name IS NULL AND max_attempts IS NULL THEN
-        new_meta := jsonb_build_object('provisional_attempts', true);
-    END IF;
+    is_provisional := declared.job_name IS NULL AND max_attempts IS NULL
+        AND has_column_privilege('jobs_active'::text, 'meta', 'INSERT');
     queue := coalesce(queue, declared.queue_name, 'default');
     priority := coalesce(priority, declared.priority, 0);
     max_attempts := coalesce(max_attempts, declared.max_attempts, 3);
@@ -72,26 +71,17 @@ BEGIN
                 holder_id := @unfinished_holder(tenant, job_name, idempotency_key);
             END IF;
         END IF;
-        INSERT INTO jobs_active AS job (
-            epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
-            job_name, queue_name, idempotency_key, group_key, payload, payload_version, meta
-        )
-        SELECT jobs_epoch.last_value, tenant, statement_timestamp(), due,
-            CASE WHEN due > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
-            max_attempts, priority,
-            coalesce(
-                (
-                    SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-                    FROM queue_config
-                    WHERE queue_config.queue_name = queue
-                ),
-                70368744177664
-            )::bigint,
-            job_name, queue, idempotency_key, group_key, arguments, payload_version, new_meta
-        FROM jobs_epoch
-        WHERE holder_id IS NULL
-        ON CONFLICT DO NOTHING
-        RETURNING job.id INTO job_id;
+        IF holder_id IS NULL AND is_provisional THEN
+            INSERT INTO jobs_active AS job (@public_columns(), meta)
+            VALUES (@public_values(), jsonb_build_object('provisional_attempts', true))
+            ON CONFLICT DO NOTHING
+            RETURNING job.id INTO job_id;
+        ELSIF holder_id IS NULL THEN
+            INSERT INTO jobs_active AS job (@public_columns())
+            VALUES (@public_values())
+            ON CONFLICT DO NOTHING
+            RETURNING job.id INTO job_id;
+        END IF;
         IF job_id IS NOT NULL THEN
             IF declared.unique_for IS NOT NULL THEN
                 UPDATE job_keys AS kept SET job_id = job_id
@@ -103,13 +93,11 @@ BEGIN
             RETURN job_id;
         END IF;
         BEGIN
-            UPDATE jobs_active AS job
-            SET idempotency_key = NULL,
-                meta = coalesce(job.meta, '{}') || jsonb_build_object('expired_key', job.idempotency_key)
-            WHERE job.tenant_id = tenant
-                AND job.job_name = pgjobs_enqueue.job_name
-                AND job.idempotency_key = pgjobs_enqueue.idempotency_key
-                AND @is_too_late(job, statement_timestamp());
+            IF has_column_privilege('jobs_active'::text, 'claims', 'SELECT') THEN
+                @free_public_key() AND @is_too_late(job, statement_timestamp());
+            ELSE
+                @free_public_key() AND @has_expired(job, statement_timestamp());
+            END IF;
         EXCEPTION WHEN insufficient_privilege THEN
             -- A role that may only insert jobs still gets the holder.
             NULL;
