@@ -252,7 +252,9 @@ class JobScript(Script):
             super().go_on()
 
     async def run_step(self, key, name, function, *, atomic, max_attempts=0, slow=False):
-        is_late = self.context.is_stopping or self.context._stop_reason
+        # Reading is_cancelled can change the outcome, but old releases have nothing else.
+        flag = "_stop_reason" if hasattr(self.context, "_stop_reason") else "is_cancelled"
+        is_late = self.context.is_stopping or getattr(self.context, flag)
 
         def call():
             if is_late:
