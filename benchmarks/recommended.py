@@ -64,7 +64,7 @@ def _measure_throughput(context: Context) -> None:
             log = stack.enter_context(TemporaryFile("w")) if level == "INFO" else None
             child = stack.enter_context(worker(is_bare=name == _BARE, log_level=level, log=log))
             ways[name] = stack.enter_context(time_sliced(child, url))
-        rates = take_turns(ways, context.pick(15, 3))
+        rates = take_turns(ways, context.pick(60, 3))
     for name, values in rates.items():
         row = {"settings": name, "jobs/s": median(values)}
         context.report.add("recommended", row | ratio_of(values, rates[_BARE]))
