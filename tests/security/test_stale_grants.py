@@ -123,3 +123,38 @@ def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site
         assert remedies_of(site, "worker", *worker)[0] == 0
         assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
         assert remedies_of(site, "owner", *worker)[0] == 0
+
+
+EMBEDDED = """
+import threading
+from django.core.signals import request_started
+from django_pgjobs.embedded import run_worker_here
+
+run_worker_here(maintains=False)
+request_started.send(None)
+for thread in threading.enumerate():
+    if thread.name == "pgjobs-embedded":
+        thread.join(60)
+"""
+
+CELERY = """
+from celery import Celery
+
+app = Celery()
+app.conf.broker_transport = "django_pgjobs.celery:Transport"
+app.worker_main(["worker", "--pool=solo"])
+"""
+
+
+@pytest.mark.parametrize("program", [EMBEDDED, CELERY], ids=["embedded", "celery"])
+def test_other_kinds_of_workers_need_their_grants_too(site, tmp_path, program):
+    (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
+    shell = ["shell", "--settings=strict", f"--pythonpath={tmp_path}", "--command", program]
+    with site.connect("owner") as owner:
+        owner.execute(f"REVOKE INSERT ON pgjobs_output FROM {site.role('worker')}")
+        owner.execute("SELECT pgjobs_enqueue('tests.noop')")
+
+        _, lines = remedies_of(site, "worker", *shell)
+
+        assert any("REQUIRE_GRANTS" in line for line in lines)
+        assert owner.execute("SELECT claims FROM jobs_active").fetchall() == [(0,)]
