@@ -10,10 +10,11 @@ from tests.combinations.plan import EXHAUSTED_FOR, LIMITS
 
 def group_runs_one_job_at_a_time(history):
     """Jobs of a group run one at a time. A job that fails holds it up until an attempt has
-    succeeded or the job is dead."""
+    succeeded, the job is dead, or it waits for a redriven parent."""
     for first, second in _pairs_in_groups(history):
         starts = [run.started for run in second.runs if run.started < run.owned_until]
-        if any(first.started < start < first.ended for start in starts):
+        during = [start for start in starts if first.started < start < first.ended]
+        if not all(_waits_for_redrive(history, first, start) for start in during):
             yield first, second
 
 
@@ -79,6 +80,20 @@ def _pairs_in_groups(history):
             groups[group].append(life)
     for lives in groups.values():
         yield from permutations(lives, 2)
+
+
+def _waits_for_redrive(history, life, moment):
+    """Return whether a job is between attempts, and a parent was redriven since the last one."""
+    if life.creator.wants not in {"after_failed", "after_ended"}:
+        return False
+    ran_until = max(run.owned_until for run in life.runs if run.started < moment)
+    parents = life.creator.parents
+    members = [one.job for batch in parents for one in history.members(batch)]
+    return ran_until < moment and any(
+        ran_until < redrive.at and redrive.began < moment
+        for job in (*parents, *members)
+        for redrive in history.events("redrive", job=job)
+    )
 
 
 def _enqueues_of_call(history, life):
