@@ -15,7 +15,7 @@ from django.db import connection
 import django_pgjobs
 from tests.replays.programs import draw_program
 
-#: After this many seconds in one program, print the stacks and exit.
+#: After this many seconds without a finished job, print the stacks and exit.
 HUNG_AFTER = 300
 
 
@@ -30,10 +30,11 @@ def main(seed, programs, singly=False, kinds=None):
     has_full_api = "max_attempts" in inspect.signature(django_pgjobs.JobContext.step).parameters
     kinds = kinds or (FAULTS if has_full_api else INTERRUPTIONS)
     runs, faults, cases = 0, Counter(), []
+    faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
     for number in programs:
-        faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
         program = draw_program(seed, number, has_full_api=has_full_api)
         for play in plays_of(program, kinds, singly=singly):
+            faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
             runs += 1
             faults += {play.fault: play.faults}
             if differences_of(play):
