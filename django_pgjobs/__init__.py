@@ -72,4 +72,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
