@@ -40,11 +40,20 @@ def find_tests(distribution: str, folder: str) -> Path:
     return target
 
 
+def unpack(
+    tar: tarfile.TarFile, folder: Path, members: list[tarfile.TarInfo] | None = None
+) -> None:
+    """Extract an archive, with the safety filter of Python 3.11.4 and later if there is one."""
+    if hasattr(tarfile, "data_filter"):
+        tar.extraction_filter = tarfile.data_filter
+    tar.extractall(folder, members)  # noqa: S202
+
+
 def _fetch(distribution: str, folder: str, target: Path) -> None:
     with tempfile.TemporaryDirectory(dir=target.parent) as work:
         with tarfile.open(_downloaded_source(distribution, Path(work))) as tar:
             members = [one for one in tar if one.name.partition("/")[2].startswith(f"{folder}/")]
-            tar.extractall(work, members, filter="data")
+            unpack(tar, Path(work), members)
         (package,) = Path(work).glob(f"*/{folder}")
         # A single step, so that an interrupted download leaves nothing behind.
         package.parent.rename(target)

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from tools.upstream_tests import unpack
+
 _LISTED = tomllib.loads(Path(__file__).with_name("releases.toml").read_text(encoding="utf-8"))
 
 
@@ -62,5 +64,5 @@ def extract(release, folder):
         reason = f"git does not have the released commit {release}: run git fetch --unshallow."
         pytest.fail(reason) if "CI" in os.environ else pytest.skip(reason)
     with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extractall(folder, filter="data")
+        unpack(files, folder)
     return folder
