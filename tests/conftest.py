@@ -44,7 +44,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         del short[: size - len(share)]
 
 
-def pytest_collection_finish() -> None:
+def pytest_sessionstart() -> None:
+    """Pause garbage collection while pytest imports the tests, which it would slow by a sixth."""
+    gc.disable()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop() -> None:
     """Exempt the modules and the thousands of collected tests from garbage collection."""
     gc.collect()
     gc.freeze()
+    gc.enable()

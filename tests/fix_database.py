@@ -6,9 +6,9 @@ partitions and sequences.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
 from threading import Event
 from time import monotonic
@@ -17,12 +17,18 @@ from typing import Any
 import psycopg
 import pytest
 from django.db import connections
+from django.test import TransactionTestCase
 from psycopg import sql
+
+from tests.kept_sessions import SpareSession, close_all_but, delete_django_rows, read_catalogs
 
 Connect = Callable[..., "psycopg.Connection[Any]"]
 
 #: The longest that a test waits for another connection.
 TIMEOUT = 10.0
+
+#: Cleans up after a test with ``tables``, and returns whether that was enough.
+_CLEAN_UP = pytest.StashKey[Callable[[], bool]]()
 
 _TABLES = (
     "jobs_active",
@@ -94,37 +100,69 @@ def conninfo(django_db_setup: None) -> str:
 
 
 @pytest.fixture(scope="session")
-def _empty(conninfo: str) -> Iterator[Callable[[], None]]:
-    """Return a function like ``empty_tables`` on a kept connection: a new one has cold caches."""
-    kept = [psycopg.connect(conninfo, autocommit=True)]
+def django_db_setup(django_db_setup: None) -> None:
+    """Create the test database, without the schedules and declarations that ``migrate`` stores."""
+    empty_tables(conninfo_of("default"))
 
-    def empty() -> None:
-        try:
-            _empty_on(kept[0])
-        except psycopg.OperationalError:
-            # Some tests terminate all sessions of their database.
-            kept.pop().close()
-            kept.append(psycopg.connect(conninfo, autocommit=True))
-            _empty_on(kept[0])
 
-    yield empty
-    kept[0].close()
+@pytest.fixture(scope="session")
+def _cleaner(conninfo: str) -> Iterator[SpareSession]:
+    with closing(SpareSession(conninfo)) as spare:
+        yield spare
+
+
+@pytest.fixture(scope="session")
+def _spare(conninfo: str) -> Iterator[SpareSession]:
+    with closing(SpareSession(conninfo)) as spare:
+        yield spare
 
 
 @pytest.fixture
-def tables(transactional_db: None, _empty: Callable[[], None]) -> Iterator[None]:
+def tables(transactional_db: None, _cleaner: SpareSession, request: pytest.FixtureRequest) -> None:
     """Let a test commit: the tables are empty before it and after it."""
-    _empty()
-    yield
-    _empty()
+    with _cleaner.connect() as cleaner:
+        _empty_on(cleaner)
+        catalogs = read_catalogs(cleaner)
+    connections["default"].ensure_connection()
+    kept = connections["default"].connection
+
+    def clean_up() -> bool:
+        close_all_but(kept)
+        with _cleaner.connect() as cleaner:
+            _empty_on(cleaner)
+            delete_django_rows(cleaner)
+            return read_catalogs(cleaner) == catalogs
+
+    request.node.stash[_CLEAN_UP] = clean_up
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
+    """Clean up after ``tables`` without Django's ``flush``, and without closing its session."""
+    flush = TransactionTestCase._fixture_teardown
+    clean_up = item.stash.get(_CLEAN_UP, lambda: False)
+
+    def tear_down(case: TransactionTestCase) -> None:
+        if not (clean_up() and set(case.databases) == {"default"}):
+            flush(case)
+            close_all_but(None)
+            empty_tables(conninfo_of("default"))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(TransactionTestCase, "_fixture_teardown", tear_down)
+        patch.setattr(TransactionTestCase, "_should_reload_connections", lambda case: False)
+        return (yield)
 
 
 @pytest.fixture
-def connect(tables: None, conninfo: str) -> Iterator[Connect]:
+def connect(tables: None, conninfo: str, _spare: SpareSession) -> Iterator[Connect]:
     """Return a function that opens a raw autocommit connection like a worker's."""
+    spares = [_spare]
     with ExitStack() as opened:
 
         def connect(**options: Any) -> psycopg.Connection[Any]:
+            if spares and not options:
+                return opened.enter_context(spares.pop().connect())
             options = {"autocommit": True, **options}
             return opened.enter_context(psycopg.connect(conninfo, **options))
 

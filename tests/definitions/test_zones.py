@@ -6,9 +6,9 @@ reads the local time, and applies the documented rule.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from itertools import takewhile
 from zoneinfo import ZoneInfo, available_timezones
 
@@ -63,8 +63,9 @@ def offset(zone: ZoneInfo, instant: datetime) -> timedelta:
     return instant.astimezone(zone).utcoffset()
 
 
-def changes_of(name: str) -> Iterator[Change]:
-    zone, day = ZoneInfo(name), FIRST
+@cache
+def changes_of(name: str) -> list[Change]:
+    zone, day, changes = ZoneInfo(name), FIRST, []
     while day < LAST:
         before, after = offset(zone, day), offset(zone, day + DAY)
         if before != after:
@@ -74,12 +75,43 @@ def changes_of(name: str) -> Iterator[Change]:
             at -= HOUR
             while offset(zone, at) == before:
                 at += MINUTE
-            yield Change(name, at, before, after)
+            changes.append(Change(name, at, before, after))
         day += DAY
+    return changes
 
 
-CHANGES = [change for name in sorted(available_timezones()) for change in changes_of(name)]
-ZONES = sorted({change.zone for change in CHANGES})
+@cache
+def all_changes() -> list[Change]:
+    """Return the changes of all zones. That takes seconds, so it isn't done at import."""
+    return [change for name in sorted(available_timezones()) for change in changes_of(name)]
+
+
+def distinct_zones() -> list[str]:
+    """Return a zone of each set of zones whose clocks are changed alike."""
+    alike = {
+        tuple((change.at, change.before, change.after) for change in changes_of(zone)): zone
+        for zone in sorted({change.zone for change in all_changes()})
+    }
+    return sorted(alike.values())
+
+
+#: An hour, half an hour, two hours, at midnight, and for Ramadan.
+KINDS_OF_ZONES = [
+    "Europe/Berlin",
+    "Australia/Lord_Howe",
+    "Antarctica/Troll",
+    "America/Santiago",
+    "Africa/Casablanca",
+]
+ZONES = [
+    *(pytest.param(lambda zone=zone: [zone], id=zone) for zone in KINDS_OF_ZONES),
+    pytest.param(distinct_zones, id="all", marks=pytest.mark.slow),
+]
+
+
+@pytest.fixture(params=ZONES)
+def changes(request) -> list[Change]:
+    return [change for zone in request.param() for change in changes_of(zone)]
 
 
 def expected(times: Times, change: Change, start: datetime, end: datetime) -> list[datetime]:
@@ -116,19 +148,20 @@ EXAMPLES = [
 ]
 
 
+@pytest.mark.slow
 def test_the_zones_are_all_there():
-    shifts = {abs(change.after - change.before) // MINUTE for change in CHANGES}
+    shifts = {abs(change.after - change.before) // MINUTE for change in all_changes()}
+    zones = {change.zone for change in all_changes()}
 
     # Lord Howe Island and Troll Station are the unusual ones.
     assert {30, 60, 120} <= shifts
-    assert len(ZONES) > 100
-    assert {"Europe/Berlin", "America/New_York", "Africa/Casablanca"} <= set(ZONES)
+    assert len(zones) > 100
+    assert {"America/New_York", *KINDS_OF_ZONES} <= zones
 
 
-@pytest.mark.parametrize("zone", ZONES)
-def test_a_change_is_found_from_the_times_that_it_skips_or_repeats(zone):
-    info = ZoneInfo(zone)
-    for change in changes_of(zone):
+def test_a_change_is_found_from_the_times_that_it_skips_or_repeats(changes):
+    for change in changes:
+        info = ZoneInfo(change.zone)
         low, high = sorted((change.before, change.after))
         first, end = (change.at.replace(tzinfo=None) + shift for shift in (low, high))
 
@@ -144,19 +177,8 @@ def test_a_change_is_found_from_the_times_that_it_skips_or_repeats(zone):
         assert change_at(end, info) is None
 
 
-def distinct(zones: list[str]) -> list[str]:
-    """Return a zone of each set of zones whose clocks are changed alike."""
-    alike = {
-        tuple((change.at, change.before, change.after) for change in changes_of(zone)): zone
-        for zone in zones
-    }
-    return sorted(alike.values())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("zone", distinct(ZONES))
-def test_the_rule_holds_around_each_change_of_a_zone(zone):
-    for change in changes_of(zone):
+def test_the_rule_holds_around_each_change_of_a_zone(changes):
+    for change in changes:
         start, end = change.at - 150 * MINUTE, change.at + 210 * MINUTE
         for times in EXAMPLES:
             assert slots(times, change, start, end) == expected(times, change, start, end)
@@ -172,7 +194,11 @@ expressions = st.builds(
 
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None)
-@given(change=st.sampled_from(CHANGES), times=expressions, before=st.integers(0, 180 * 60))
+@given(
+    change=st.deferred(lambda: st.sampled_from(all_changes())),
+    times=expressions,
+    before=st.integers(0, 180 * 60),
+)
 def test_the_rule_holds_for_any_expression_from_any_instant(change, times, before):
     start = change.at - timedelta(seconds=before)
     end = change.at + 26 * HOUR
