@@ -10,6 +10,8 @@ from datetime import timedelta
 import django
 import environ
 
+from tests.suite_settings import base_settings
+
 env = environ.Env()
 
 #: Django's, or its backport.
@@ -35,6 +37,8 @@ INSTALLED_APPS = [
     "django_pgjobs",
     "tests.app",
 ]
+
+PGJOBS = base_settings()
 
 TASKS = {
     "default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES": ["default", "mail"]},

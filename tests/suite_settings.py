@@ -1,4 +1,4 @@
-"""The values of ``PGJOBS`` that the generated suites start from.
+"""The values of ``PGJOBS`` that all tests and their processes start from.
 
 They are the recommended ones, unless ``PGJOBS_SETTINGS=original`` asks for none.
 """
@@ -17,7 +17,8 @@ ORIGINAL = {VARIABLE: "original"}
 
 
 def base_settings():
-    return {"recommended": RECOMMENDED, "original": {}}[os.environ.get(VARIABLE, "recommended")]
+    choices = {"recommended": RECOMMENDED, "original": {}}
+    return dict(choices[os.environ.get(VARIABLE, "recommended")])
 
 
 def switches():

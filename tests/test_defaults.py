@@ -32,7 +32,7 @@ RECOMMENDED = {"DEFAULTS": "0.4"}
 
 
 @pytest.fixture(autouse=True)
-def recommended(settings):
+def recommended(original_settings, settings):
     settings.PGJOBS = RECOMMENDED
 
 

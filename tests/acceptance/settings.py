@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from tests.settings import *  # noqa: F403
 from tests.settings import DATABASES, INSTALLED_APPS, TASKS_FRAMEWORK, env
+from tests.suite_settings import base_settings
 
 INSTALLED_APPS = [*INSTALLED_APPS, "tests.acceptance"]
 WSGI_APPLICATION = "tests.acceptance.web.wsgi"
@@ -42,7 +43,7 @@ if "PGJOBS_TEST_CLOCK_SHIFT" in os.environ:
     _shift = timedelta(seconds=int(os.environ["PGJOBS_TEST_CLOCK_SHIFT"]))
     time_machine.travel(datetime.now(UTC) + _shift, tick=True).start()
 
-PGJOBS = {
+PGJOBS = base_settings() | {
     "LEASE_DURATION": timedelta(seconds=3),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),
     "REAPER_INTERVAL": timedelta(seconds=0.5),

@@ -11,6 +11,7 @@ from django_pgjobs.administration.mutes import mute
 from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_health
 from tests import factories
+from tests.suite_settings import base_settings
 
 from .conftest import VIEW_ALL, messages_of, url
 
@@ -45,7 +46,7 @@ def test_an_error_is_shown_with_its_location_and_release(operator):
         "    y\nKeyError: 'vat_id'",
     )
 
-    with override_settings(PGJOBS={"RELEASE": "b41f9c2"}):
+    with override_settings(PGJOBS=base_settings() | {"RELEASE": "b41f9c2"}):
         page = operator.get(url(*ERRORS)).content.decode()
 
     assert "KeyError: &#x27;vat_id&#x27;" in page
@@ -100,7 +101,7 @@ def test_a_muted_error_is_no_problem_until_a_release_or_ten_times_as_many(operat
 
     assert "muted" in messages_of(response)[0]
     assert not is_problem(connection)
-    with override_settings(PGJOBS={"RELEASE": "next"}):
+    with override_settings(PGJOBS=base_settings() | {"RELEASE": "next"}):
         assert is_problem(connection)
     for _ in range(9):
         factories.dead_job(fingerprint="f")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.settings import *  # noqa: F403
 from tests.settings import DATABASES, TEMPLATES, env
+from tests.suite_settings import base_settings
 
 ALLOWED_HOSTS = ["127.0.0.1"]
 DATABASES = {"default": {**DATABASES["default"], "ATOMIC_REQUESTS": True}}
@@ -24,7 +25,7 @@ STORAGES = {
     "staticfiles": {"BACKEND": "django.contrib.staticfiles.storage.ManifestStaticFilesStorage"}
 }
 
-PGJOBS = {
+PGJOBS = base_settings() | {
     "JOB_MODULES": [ROOT_URLCONF],
     "ENCRYPTION_KEYS": [env("SITE_KEY")],
     "ENCRYPT_RESULTS": True,

@@ -6,6 +6,8 @@ from datetime import timedelta
 
 import environ
 
+from tests.suite_settings import base_settings
+
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
 INSTALLED_APPS = [
@@ -15,4 +17,4 @@ INSTALLED_APPS = [
     "tests.soak",
 ]
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
-PGJOBS = {"BACKOFF_BASE": timedelta(milliseconds=1)}
+PGJOBS = base_settings() | {"BACKOFF_BASE": timedelta(milliseconds=1)}

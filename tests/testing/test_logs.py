@@ -12,6 +12,7 @@ from django_pgjobs import ChunkedJob
 from django_pgjobs.definitions.attempts.logs import MAX_CHARACTERS, MAX_ENTRIES
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
+from tests.suite_settings import base_settings
 
 pytestmark = pytest.mark.django_db
 
@@ -69,7 +70,7 @@ def test_the_log_of_a_success_is_kept_if_configured(declare, setting, option, is
 
     count.enqueue()
 
-    with override_settings(PGJOBS={"KEEP_LOGS": setting}):
+    with override_settings(PGJOBS=base_settings() | {"KEEP_LOGS": setting}):
         run_jobs()
 
     job = CompletedJob.objects.get()

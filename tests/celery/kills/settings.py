@@ -6,11 +6,13 @@ from datetime import timedelta
 
 import environ
 
+from tests.suite_settings import base_settings
+
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
 INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_pgjobs"]
 DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
-PGJOBS = {
+PGJOBS = base_settings() | {
     "CELERY_APP": "tests.celery.kills.tasks.app",
     "LEASE_DURATION": timedelta(seconds=3),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),

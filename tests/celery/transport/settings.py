@@ -7,6 +7,8 @@ import os
 
 import environ
 
+from tests.suite_settings import base_settings
+
 SECRET_KEY = "for-tests-only"
 USE_TZ = True
 INSTALLED_APPS = [
@@ -20,7 +22,7 @@ for _alias, _url in json.loads(os.environ.get("PGJOBS_TEST_SHARD_URLS", "{}")).i
     DATABASES[_alias] = environ.Env.db_url_config(_url)
     DATABASE_ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]
 MEDIA_ROOT = os.environ.get("CELERY_TEST_MEDIA", "")
-PGJOBS = {
+PGJOBS = base_settings() | {
     "HEARTBEAT_INTERVAL": 0.5,
     "REAPER_INTERVAL": 0.2,
     "POLL_INTERVAL": 0.1,

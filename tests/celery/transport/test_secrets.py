@@ -39,7 +39,7 @@ def mail(monkeypatch):
 def test_a_secret_is_reported_and_masked(
     mail, call, serializer, *, settings, caplog, admin_client
 ):
-    settings.PGJOBS |= {"SECRETS": "refuse"}
+    settings.PGJOBS = settings.PGJOBS | {"SECRETS": "refuse"}
 
     mail.apply_async(*call, serializer=serializer)
 
