@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Sequence
+from functools import partial
 from pathlib import Path
 from time import sleep
 from typing import Final
@@ -19,6 +20,7 @@ from psycopg import errors
 from ..store.roles import forget_insert_functions
 from ._names import clash_error, find_clashes, find_own_schema
 from ._origin import record_origin
+from ._waiting import Sessions, cancellation_error, describe, find_lock_holders, watch
 
 FOLDER: Final = Path(__file__).parent / "sql"
 
@@ -26,6 +28,9 @@ FOLDER: Final = Path(__file__).parent / "sql"
 #: that waits for a lock, so it starts with short waits. Only a wait longer than
 #: ``deadlock_timeout`` makes autovacuum give way.
 LOCK_TIMEOUTS: Final = (0.1, 0.1, 0.2, 0.2, 0.4, 0.4, 0.8, 0.8, *[1.5] * 18)
+
+#: The shortest ``lock_timeout``, since zero turns it off.
+_NO_WAIT: Final = 0.001
 
 #: Only migrate and maintenance call these.
 _OWNER_FUNCTIONS: Final = ("pgjobs_advance_sequence", "pgjobs_advance_sequences")
@@ -64,12 +69,13 @@ def make_tables(connection: BaseDatabaseWrapper) -> None:
 def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     """Run the SQL of a migration, all or nothing, in the schema that has our tables.
 
-    If a lock is not granted quickly, all locks are released and the script starts again after a
-    pause. So it neither stalls the site behind a long transaction nor deadlocks with workers.
+    While a transaction that was there first may be in its way, the script only takes locks that
+    are free. After that, it waits briefly for them. A failed try releases all its locks, so it
+    neither stalls the site behind a long transaction nor deadlocks with workers.
 
     Raises:
-        CommandError: the database is not PostgreSQL with UTF-8, a name is taken, or the tables
-            stayed locked. Nothing was changed.
+        CommandError: the database is not PostgreSQL with UTF-8, a name is taken, the tables
+            stayed locked, or a statement timed out. Nothing was changed.
     """
     _require_postgresql(connection)
     _require_utf8(connection)
@@ -78,21 +84,20 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
         _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(clashes)
-    for lock_timeout in LOCK_TIMEOUTS:
-        try:
-            _try_script(connection, text, lock_timeout)
+    find_holders = partial(find_lock_holders, connection, text)
+    holders: Sessions = {}
+    for holders in watch(find_holders, "transactions that use the job tables"):  # noqa: B007
+        if _try_script(connection, text, _NO_WAIT):
             return
-        except DatabaseError as error:
-            match error.__cause__:
-                case errors.LockNotAvailable() | errors.DeadlockDetected():
-                    sleep(lock_timeout)
-                case errors.DuplicateFunction() | errors.DuplicateTable():
-                    raise clash_error([str(error).partition("\n")[0]]) from error
-                case _:
-                    raise
+    if holders.keys().isdisjoint(find_holders()):
+        for lock_timeout in LOCK_TIMEOUTS:
+            if _try_script(connection, text, lock_timeout):
+                return
+            sleep(lock_timeout)
+    sessions = describe(find_holders()) or "unknown"
     raise CommandError(
-        "django_pgjobs could not lock its tables to migrate them, because another transaction "
-        "keeps using them. This migration changed nothing. End that transaction (see "
+        "django_pgjobs could not lock its tables to migrate them, because other transactions keep "
+        f"using them: {sessions}. This migration changed nothing. Wait for them or end them (see "
         "pg_stat_activity), and run migrate again."
     )
 
@@ -155,7 +160,24 @@ def _require_utf8(connection: BaseDatabaseWrapper) -> None:
         )
 
 
-def _try_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float) -> None:
+def _try_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float) -> bool:
+    """Run a script and return True, or return False if it didn't get its locks."""
+    try:
+        _execute_script(connection, text, lock_timeout)
+    except DatabaseError as error:
+        match error.__cause__:
+            case errors.LockNotAvailable() | errors.DeadlockDetected():
+                return False
+            case errors.DuplicateFunction() | errors.DuplicateTable():
+                raise clash_error([str(error).partition("\n")[0]]) from error
+            case errors.QueryCanceled():
+                raise cancellation_error(error) from error
+            case _:
+                raise
+    return True
+
+
+def _execute_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float) -> None:
     with transaction.atomic(using=connection.alias), connection.cursor() as cursor:
         cursor.execute("SELECT set_config('lock_timeout', %s, true)", [f"{lock_timeout}s"])
         # New objects go to the first schema of the path, which need not be ours.
