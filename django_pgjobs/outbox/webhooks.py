@@ -35,6 +35,7 @@ _LATER: Final = (429, 503)
 #: The status codes that count against a host. Any other is about one URL or one event.
 _SERVER_ERROR: Final = 500
 _OVERLOADED: Final = (408, 429)
+_UNAUTHORIZED: Final = (401, 403)
 
 #: The status code with which a receiver unsubscribes.
 _GONE: Final = 410
@@ -183,7 +184,7 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     if response.status == _GONE:
         return Cancel(message)
     pause = _pause_of(response) if response.status in _LATER else None
-    is_outage = response.status >= _SERVER_ERROR or response.status in _OVERLOADED
+    is_outage = response.status >= _SERVER_ERROR or response.status in _OVERLOADED + _UNAUTHORIZED
     error = Retry(message, delay=pause) if pause else refusal(message, is_outage=is_outage)
     # Each status code gets its own fingerprint.
     vars(error)["status_code"] = response.status

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.django_db
 configure, start_receiver = test_webhooks.configure, test_webhooks.start_receiver
 
 
-@pytest.mark.parametrize("status", [302, 401, 404])
+@pytest.mark.parametrize("status", [302, 400, 404])
 def test_a_bad_url_does_not_delay_others_on_its_host(configure, start_receiver, status):
     configure()
     receiver = start_receiver()
@@ -23,7 +23,7 @@ def test_a_bad_url_does_not_delay_others_on_its_host(configure, start_receiver, 
     assert deliver(receiver.url(200))[0].status == "completed"
 
 
-@pytest.mark.parametrize("status", [408, 429, 500])
+@pytest.mark.parametrize("status", [401, 403, 408, 429, 500])
 def test_a_host_in_trouble_opens_its_breaker(configure, start_receiver, status):
     configure()
     receiver = start_receiver()
