@@ -65,8 +65,11 @@ def remedies_of(site, role, *command):
 def test_each_kind_of_gap_is_found_and_nothing_else(site):
     with site.connect("owner") as owner:
         assert findings_after(owner, "SELECT") == []
-        unrelated = f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {site.role('reader')}"
-        assert findings_after(owner, unrelated) == []
+        for privileges in ("ALL", "SELECT, INSERT, UPDATE", "INSERT", "UPDATE"):
+            unrelated = (
+                f"GRANT {privileges} ON ALL TABLES IN SCHEMA public TO {site.role('reader')}"
+            )
+            assert findings_after(owner, unrelated) == []
         for role, privilege, name in REVOKED:
             (text,) = findings_after(owner, f"REVOKE {privilege} FROM {site.role(role)}")
             assert f"{site.role(role)} (--{role})" in text

@@ -23,8 +23,9 @@ CROSS JOIN LATERAL (
 ) AS typical (process, is_granted)
 WHERE typical.is_granted
     AND (role.rolcanlogin OR role.rolname = current_user)
-    -- The script never grants this. A role with a grant on all tables may have nothing to do with jobs.
-    AND NOT has_table_privilege(role.oid, 'admin_audit_log', 'DELETE')
+    -- The script grants no write on this table. A role that has one got its privileges elsewhere, as
+    -- from a grant on all tables, so they say nothing about its purpose.
+    AND NOT has_table_privilege(role.oid, 'maintenance_leader', 'INSERT, UPDATE, DELETE')
 UNION
 SELECT current_user::text, 'worker'
 WHERE %(is_worker)s::boolean
