@@ -34,6 +34,7 @@ CLIENT_NAMES: Final = {
 WORKER_NAMES: Final = CLIENT_NAMES | {
     "billiard.pool:ApplyResult": "_write_to",
     "celery:_state": "_set_task_join_will_block",
+    "celery.app.amqp:Queues": "_consume_from",
     "celery.app:trace": (
         "build_tracer setup_worker_optimizations reset_worker_optimizations LOG_RECEIVED"
     ),
@@ -271,6 +272,11 @@ def accepts_queue(app: Any, queue: str) -> bool:
 def list_queues(app: Any) -> list[Any]:
     """Return the queues that an app knows."""
     return list(_copy_amqp(app).queues.values())
+
+
+def has_chosen_queues(app: Any) -> bool:
+    """Return whether a worker was told which queues to consume, as with ``-Q``."""
+    return app.amqp.queues._consume_from is not None
 
 
 def queue_of(task: Any) -> str:

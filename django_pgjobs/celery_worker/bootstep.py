@@ -90,6 +90,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         if not is_test_run():
             # Celery runs the system checks, but doesn't show their warnings.
             log_problems(list_option_problems(app) + list_task_problems())
+            worker.warn_of_unserved_queues()
             checks = StartupChecks(
                 worker_id=worker.worker_id,
                 options=worker.options,

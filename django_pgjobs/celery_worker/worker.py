@@ -81,6 +81,20 @@ class CeleryWorker(Worker):
         with suppress(psycopg.Error):
             self._feeds[0].heartbeat.beat()
 
+    def warn_of_unserved_queues(self) -> None:
+        """Name the queues that tasks are routed to and that a worker without ``-Q`` leaves out."""
+        if internals.has_chosen_queues(app := self._consumer.app):
+            return
+        served = list(app.amqp.queues.consume_from)
+        routed = {job.queue for job in self.tasks if job.queue and job.name != SETTLE}
+        if unserved := sorted(routed.difference(served)):
+            logger.warning(
+                "Tasks are routed to queues that this worker doesn't serve: %s. Unless another "
+                "worker serves them, start this one with -Q %s.",
+                ", ".join(unserved),
+                ",".join([*served, *unserved]),
+            )
+
     def consume(self, queue: str, receive: Callable[[dict[str, Any]], None] | None) -> None:
         """Deliver a queue's jobs to ``receive`` from now on. With None, stop serving the queue."""
         if receive is None:
