@@ -19,7 +19,7 @@ from ..celery.connections import keep_connections
 from ..celery.running.definitions import definition_of
 from ..celery.runs import TaskRun, patch_tasks
 from ..definitions.attempts.context import set_running_job
-from ..definitions.attempts.errors import MAX_TRACEBACK, storable
+from ..definitions.attempts.stderr import with_stderr
 from ..definitions.pools import PROCESSES
 from ..sentry import protect_process
 from ..store.celery_tasks import TaskState
@@ -91,7 +91,8 @@ class Assignment(NamedTuple):
             attempt.definition = _definition_of(run.task)
             ending = classify(attempt, error)
             if result and error is run.error:
-                ending = replace(ending, traceback=storable(result[1].traceback, MAX_TRACEBACK))
+                traceback = with_stderr(result[1].traceback, error, attempt.context)
+                ending = replace(ending, traceback=traceback)
             return Report(result, ending)
         finally:
             set_running_job(None)

@@ -1,4 +1,4 @@
-"""The stderr of a failed program in its job's error."""
+"""The stderr of a failed program in its job's traceback."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from subprocess import CalledProcessError, TimeoutExpired
 import pytest
 from django.urls import reverse
 
+from django_pgjobs.admin.common.markup import error_location
 from django_pgjobs.definitions.arguments.encryption import new_key
-from django_pgjobs.models import CompletedJob
+from django_pgjobs.models import CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 
 pytestmark = pytest.mark.django_db
@@ -19,7 +20,7 @@ def failure(stderr):
 
 
 @pytest.fixture
-def error_of(declare):
+def traceback_of(declare):
     errors = []
 
     @declare(max_attempts=1)
@@ -30,37 +31,48 @@ def error_of(declare):
         errors.append(error)
         job = converts.enqueue("a.pdf")
         run_jobs(raise_errors=False)
-        return job.error
+        assert job.error == str(error)
+        return JobAttempt.objects.get(job_id=job.id).traceback.rstrip()
 
     return run
 
 
-def test_the_end_of_stderr_is_shown_and_splits_no_error_group(error_of):
+def test_the_end_of_stderr_is_shown_and_splits_no_error_group(traceback_of):
+    plain = traceback_of(failure(None))
     for stderr in ("bad page\n", b"\xff\x00 bad page", b"x" * 5_000_000 + b"bad page"):
-        error = error_of(failure(stderr))
-        assert error.splitlines()[0] == error_of(failure(None)) == str(failure(None))
+        error = traceback_of(failure(stderr))
+        assert error.startswith(plain)
         assert error.endswith("bad page")
-        assert len(error) < 2100
+        assert len(error) < len(plain) + 2100
 
     assert len({job.fingerprint for job in CompletedJob.objects.all()}) == 1
 
 
-def test_the_page_keeps_the_lines_of_stderr_out_of_its_heading(error_of, admin_client):
-    error_of(failure("<one>\ntwo"))
+def test_the_page_shows_stderr(traceback_of, admin_client):
+    traceback_of(failure("<one>\ntwo"))
     url = reverse("admin:django_pgjobs_completedjob_change", args=[CompletedJob.objects.get().id])
 
     page = admin_client.get(url, follow=True).content.decode()
 
-    assert "<pre>stderr: &lt;one&gt;\ntwo\n</pre>" in page
+    assert "stderr: &lt;one&gt;\nstderr: two</pre>" in page
 
 
-def test_a_cause_counts_unless_it_is_suppressed(error_of):
+def test_the_frames_of_a_python_program_are_not_the_jobs(traceback_of):
+    frames = '  File "/srv/tool.py", line 3, in main\n    convert()\n' * 100
+    plain = traceback_of(failure(None))
+
+    text = traceback_of(failure(f"Traceback (most recent call last):\n{frames}"))
+
+    assert error_location(text) == error_location(plain)
+
+
+def test_a_cause_counts_unless_it_is_suppressed(traceback_of):
     error = RuntimeError("no preview")
     error.__context__ = TimeoutExpired("convert", 1, stderr=b"bad page")
-    assert "bad page" in error_of(error)
+    assert "bad page" in traceback_of(error)
 
     error.__cause__ = None
-    assert error_of(error) == "no preview"
+    assert "stderr: " not in traceback_of(error)
 
 
 @pytest.mark.parametrize(
@@ -76,17 +88,17 @@ def test_a_cause_counts_unless_it_is_suppressed(error_of):
         "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----",
     ],
 )
-def test_secrets_are_masked(error_of, line):
-    error = error_of(failure(f"{line}\npassword authentication failed"))
+def test_secrets_are_masked(traceback_of, line):
+    error = traceback_of(failure(f"{line}\npassword authentication failed"))
 
     assert "hunter2" not in error
     assert error.endswith("password authentication failed")
 
 
-def test_an_encrypted_job_stores_no_stderr(error_of, settings):
+def test_an_encrypted_job_stores_no_stderr(traceback_of, settings):
     settings.PGJOBS = {"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}
 
-    assert error_of(failure("a.pdf")) == str(failure(None))
+    assert traceback_of(failure("a.pdf")).endswith(str(failure(None)))
 
 
 def test_a_job_with_redacted_arguments_stores_no_stderr(declare):
@@ -97,4 +109,4 @@ def test_a_job_with_redacted_arguments_stores_no_stderr(declare):
     job = sends.enqueue("Dear customer")
     run_jobs(raise_errors=False)
 
-    assert job.error == str(failure(None))
+    assert "Dear customer" not in JobAttempt.objects.get(job_id=job.id).traceback

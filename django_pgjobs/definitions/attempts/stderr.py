@@ -1,29 +1,34 @@
-"""Add a failed program's stderr to an error message, which otherwise has only its exit code."""
+"""Add a failed program's stderr to a traceback, which otherwise has only its exit code."""
 
 from __future__ import annotations
 
 from subprocess import CalledProcessError, TimeoutExpired
+from textwrap import indent
 from typing import Final
 
 from ..arguments.masking import mask_text
 from ..registry import registry
 from ..steps.values import is_encrypted
 from .context import JobContext
-from .errors import MAX_MESSAGE, chain_of, message_of, storable
+from .errors import MAX_TRACEBACK, chain_of, storable
 
 #: Characters kept from the end. More are masked first, so that the cut exposes no secret.
 _KEPT: Final = 2_000
 _MASKED: Final = 16_000
 
 
-def message_with_stderr(error: BaseException, context: JobContext) -> str:
-    """Return an error's message, and the stderr of the program that caused it, if any."""
-    message, stderr = message_of(error), _find_stderr(error)
-    if stderr in message or _has_private_arguments(context):
-        return message
-    stderr = mask_text(stderr)
-    cut = "…" if len(stderr) > _KEPT else ""
-    return storable(f"{message}\nstderr: {cut}{stderr[-_KEPT:]}", MAX_MESSAGE)
+def with_stderr(traceback: str, error: BaseException, context: JobContext) -> str:
+    """Return an error's traceback, and the stderr of the program that caused it, if any.
+
+    It is for operators, so it stays out of the error's message, which sites show to their users.
+    """
+    stderr = _find_stderr(error)
+    if stderr and not _has_private_arguments(context):
+        # The prefix keeps a Python program's frames from being read as the job's.
+        stderr = indent(mask_text(stderr), "stderr: ")
+        cut = "stderr: …" if len(stderr) > _KEPT else ""
+        traceback = f"{traceback.rstrip()}\n{cut}{stderr[-_KEPT:]}"
+    return storable(traceback, MAX_TRACEBACK)
 
 
 def _has_private_arguments(context: JobContext) -> bool:

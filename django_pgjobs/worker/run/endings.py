@@ -29,7 +29,7 @@ from ...definitions.attempts.errors import (
 )
 from ...definitions.attempts.free_retries import count_retry, slowdown
 from ...definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
-from ...definitions.attempts.stderr import message_with_stderr
+from ...definitions.attempts.stderr import with_stderr
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from ...definitions.pools import ASYNC
@@ -195,8 +195,8 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         backoff_base=backoff.base if backoff else None,
         backoff_cap=backoff.cap if backoff else None,
         error_class=class_path(error),
-        error_message=message_with_stderr(error, attempt.context),
-        traceback=traceback_of(error),
+        error_message=message_of(error),
+        traceback=with_stderr(traceback_of(error), error, attempt.context),
         fingerprint=fingerprint_of(error),
         is_refusal=isinstance(error, EventRefused) and not error.is_outage,
     )

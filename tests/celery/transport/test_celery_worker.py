@@ -94,6 +94,24 @@ def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     assert not listed.exists()
 
 
+@pytest.mark.parametrize("options", [(), ("-Q", "celery")])
+def test_a_worker_that_chose_no_queues_names_those_that_it_leaves(processes, start, options):
+    configure(processes, task_routes={tasks.add.name: {"queue": "outgoing"}})
+
+    worker = start("--pool=solo", *options)
+
+    assert ("serve: outgoing." in worker.output()) == (not options)
+
+
+def test_the_stderr_of_a_program_follows_celerys_traceback(app, start):
+    start("--pool=solo", f"--include={__package__}.converting")
+
+    job = ended(app.send_task("shop.convert"))
+
+    assert "bad page" not in job.error_message
+    assert JobAttempt.objects.get(job_id=job.id).traceback.endswith("stderr: bad page")
+
+
 def test_operators_overrule_what_a_message_says(app, processes, start, events):
     app.control.revoke("early")
     revoked = tasks.add.apply_async((1, 1), task_id="early")
