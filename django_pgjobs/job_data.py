@@ -9,8 +9,11 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-#: In JSON or a repr(), a key that looks like the name of a field, and so is nobody's data.
-FIELD_NAME: Final = r"[{,] ?\\*[\u0022\u0027]\$?[a-z_][A-Za-z_]*\\*[\u0022\u0027]:"
+#: A key that looks like the name of a field. An erasure matches it only as a whole.
+FIELD_NAME: Final = r"\$?[a-z_][A-Za-z_]*"
+
+#: What an erasure stores in place of a result: see ``unkept_reason``.
+ERASED_RESULT: Final = {"$unkept": "It was erased."}
 
 
 class Kind(Enum):

@@ -34,7 +34,7 @@ from .enqueued import EnqueuedJob
 from .inserting import insert_jobs
 from .key_order import in_key_order
 from .links import check_members
-from .meta import encode_meta, meta_with_order
+from .meta import encode_meta, meta_with_order, repeats_running_job
 from .mistakes import warn_if_absorbed
 from .next_runs import may_be_next_run
 from .options import EnqueueOptions, aware
@@ -100,6 +100,7 @@ def new_job(
         conf,
         is_foreign=definition.is_foreign,
         is_unique=definition.unique_by is not None,
+        is_next_run=repeats_running_job(definition, arguments),
     )
     job.batch_id = options.batch
     job.dependencies = options.dependencies

@@ -12,6 +12,7 @@ from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.languages import current_language
+from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption, InvalidPayload
 from ..sentry import find_reporter
 from ..sentry.marks import TRACE_KEY
@@ -28,6 +29,7 @@ def encode_meta(
     *,
     is_foreign: bool,
     is_unique: bool = False,
+    is_next_run: bool = False,
 ) -> str | None:
     """Return a new job's meta, or None if it is empty. ``own`` holds the package's own entries.
 
@@ -38,9 +40,10 @@ def encode_meta(
         own = {**own, TRACE_KEY: headers}
     if (parent := running_job()) is not None:
         # Other people's jobs may share a unique child, so an erasure only reports it.
-        is_shared = is_unique or (options.idempotency_key and not is_foreign)
-        tags = _inherited_tags(parent, options.tags) if conf.inherit_tags else []
-        inherited = {"parent_tags" if is_shared else "tags": tags} if tags else {}
+        is_shared = (is_unique and not is_next_run) or (options.idempotency_key and not is_foreign)
+        inherited = (
+            _pass_on_tags(parent, options.tags, bool(is_shared)) if conf.inherit_tags else {}
+        )
         own = {**own, **_lineage(parent), **inherited}
     keeps_language = conf.keep_language is True or (conf.keep_language and not is_foreign)
     if not (own or options.tags or options.meta or conf.meta_processors or keeps_language):
@@ -58,18 +61,35 @@ def encode_meta(
     return encode(meta) if meta else None
 
 
+def repeats_running_job(definition: JobDefinition, arguments: Mapping[str, Any]) -> bool:
+    """Return whether a unique job is enqueueing itself, with the same key."""
+    if definition.unique_by is None or (parent := running_job()) is None:
+        return False
+    return parent.name in definition.names and all(
+        parent.arguments.get(name) == arguments.get(name) for name in definition.unique_by
+    )
+
+
 def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
     changed = with_order(None if meta is None else json.loads(meta), order)
     return None if changed is None else encode(changed)
 
 
-def _inherited_tags(parent: JobContext, given: tuple[str, ...]) -> list[str]:
+def _pass_on_tags(parent: JobContext, given: tuple[str, ...], is_shared: bool) -> dict[str, Any]:
+    """Return a child's inherited meta. From a shared job on, tags become ``parent_tags``."""
+    tags, shared = (_inherited_tags(parent, key, given) for key in ("tags", "parent_tags"))
+    if is_shared:
+        tags, shared = [], [*dict.fromkeys(tags + shared)][:MAX_TAGS]
+    return {key: some for key, some in (("tags", tags), ("parent_tags", shared)) if some}
+
+
+def _inherited_tags(parent: JobContext, key: str, given: tuple[str, ...]) -> list[str]:
     """Return the parent's tags for a child. A given "customer:2" overrides "customer:1"."""
     kinds = {tag.partition(":")[:2] for tag in given}
     # There is no telling which job of a chunk the child is for.
     chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
-    tags, *others = (claimed_meta(one).get("tags", []) for one in (parent, *chunk))
+    tags, *others = (claimed_meta(one).get(key, []) for one in (parent, *chunk))
     common = set(tags).intersection(*others)
     return [tag for tag in tags if tag in common and tag.partition(":")[:2] not in kinds]
 

@@ -22,6 +22,7 @@ A line with ``@PART`` is repeated for each table of that kind in ``job_data.py``
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable
 from functools import cache
@@ -30,7 +31,7 @@ from typing import Final, NamedTuple
 
 from ..gate_names import PREFIXES
 from ..job_columns import ENQUEUED, FIRED, Path, columns_of
-from ..job_data import FIELD_NAME, PART, places_of
+from ..job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
 from ..states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
@@ -57,7 +58,8 @@ _CONSTANTS: Final = {
     "ENQUEUED_PARAMETERS": _parameters(ENQUEUED),
     "ENQUEUED_ARRAYS": _arrays(ENQUEUED),
     "FIRED_ARRAYS": _arrays(FIRED),
-    "FIELD_NAME": f"'{FIELD_NAME}'",
+    "ERASED_RESULT": f"'{json.dumps(ERASED_RESULT)}'::jsonb",
+    "FIELD_NAME": f"'^{FIELD_NAME}$'",
     "SETTLE": f"'{SETTLE}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},

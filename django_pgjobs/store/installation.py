@@ -1,4 +1,4 @@
-"""The installation id, which tells a site from its copies, such as staging.
+"""The ids that tell a site from its copies, such as staging.
 
 Nothing that is stored in the database can do that, because a copy has it too. The server's ids
 differ in a restored dump, and the address differs in a restored snapshot.
@@ -6,34 +6,59 @@ differ in a restored dump, and the address differs in a restored snapshot.
 
 from __future__ import annotations
 
-from functools import cache
+from datetime import UTC, datetime
+from functools import lru_cache
 from hashlib import sha256
-from typing import Final
+from itertools import cycle
+from typing import Final, NamedTuple
 
 from django.db import connections
 
 from .connections.sessions import connect_beside
 from .execute import Executor, fetch_values
 
-_DIGITS: Final = 12
+ROUTE_DIGITS: Final = 12
+
+#: Few, because a file's name has 32 digits, and the rest must make it unique.
+_SERVER_DIGITS: Final = 7
 
 
-def installation_id(alias: str) -> str:
-    """Return a shard's id in hexadecimal digits. The first call opens a connection of its own.
+class Installation(NamedTuple):
+    """A shard's ids, in hexadecimal digits. Each also covers the server's ids of our tables.
+
+    Attributes:
+        routes: one for each address in the settings, starting with the one that answered.
+        server: the same through any route, until the server restarts. A copy has another.
+    """
+
+    routes: list[str]
+    server: str
+
+
+def read_installation(alias: str, *, fresh: bool = False) -> Installation:
+    """Return a shard's ids. They are read once a day, on a connection of their own.
 
     Raises:
         psycopg.Error: the server can't be reached, or has no job tables.
     """
     entry = connections[alias].settings_dict
-    return _read_id(alias, entry["HOST"], entry["PORT"], entry["NAME"])
+    hosts, ports = (entry[key] or entry["OPTIONS"].get(key.lower()) for key in ("HOST", "PORT"))
+    read = _read.__wrapped__ if fresh else _read
+    return read(alias, hosts or "", str(ports or ""), entry["NAME"], datetime.now(UTC).date())
 
 
-@cache
-def _read_id(alias: str, *settings: object) -> str:
-    """``settings`` are part of the cache key, because a test runner changes them."""
+@lru_cache
+def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installation:
     with connect_beside(alias) as connection:
-        identity = f"{connection.info.host}:{connection.info.port}/{identify_tables(connection)}"
-    return sha256(identity.encode()).hexdigest()[:_DIGITS]
+        tables, _, started = identify_tables(connection).rpartition("/")
+        host, port = connection.info.host, str(connection.info.port)
+    addresses = [(host, port), *zip(hosts.split(","), cycle(ports.split(",")))]
+    routes = [_hash(f"{one or host}:{number or port}/{tables}") for one, number in addresses]
+    return Installation(routes, _hash(f"{started}/{tables}")[:_SERVER_DIGITS])
+
+
+def _hash(identity: str) -> str:
+    return sha256(identity.encode()).hexdigest()[:ROUTE_DIGITS]
 
 
 def identify_tables(connection: Executor) -> str:

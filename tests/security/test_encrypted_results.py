@@ -20,6 +20,7 @@ from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
 from django_pgjobs.definitions.attempts.sealing import RESULT, show_log
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EncryptionKeyMissing, UndecodablePayload
+from django_pgjobs.job_data import ERASED_RESULT
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
 from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.producer.output import Position
@@ -309,5 +310,7 @@ def test_an_erasure_finds_a_text_in_each_kind_of_value(declare):
 
     operations.erase(operations.Person(text=SECRET))
 
-    assert [job.result for job in jobs] == [None, None, None, None, "kept"]
-    assert JobDependency.objects.get().result is None
+    erased = CompletedJob.objects.filter(payload={"$erased": True})
+    assert {*erased.values_list("pk", flat=True)} == {job.id for job in jobs[:4]}
+    assert jobs[4].result == "kept"
+    assert JobDependency.objects.get().result == ERASED_RESULT

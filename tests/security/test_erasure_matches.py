@@ -2,26 +2,31 @@
 
 from __future__ import annotations
 
+import csv
 import io
 import json
 import logging
 import os
+from contextlib import suppress
+from datetime import timedelta
 from random import Random
 from urllib.parse import quote
 
 import pytest
 from django.core.management import CommandError
 
-from django_pgjobs import JobContext
+from django_pgjobs import JobContext, get_job
 from django_pgjobs.administration.access.audit import record
+from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.job_data import ATTEMPT, PART, places_of
+from django_pgjobs.exceptions import ResultNotStored
+from django_pgjobs.job_data import ATTEMPT, ERASED_RESULT, PART, places_of
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.operations import Person, erase, purge
-from django_pgjobs.testing import run_jobs
+from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks
 from tests.app.jobs import collect, echo
 from tests.celery.transport import tasks as celery_tasks
@@ -108,6 +113,58 @@ def test_erasing_one_person_changes_no_one_elses_jobs(declare, celery, settings,
         assert {job_id for job_id in owners if before[job_id] != after[job_id]} == theirs
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "2"))))
+def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, monkeypatch, seed):
+    random, owners = Random(seed), {}
+    settings.PGJOBS = settings.PGJOBS | (ENCRYPTED if seed % 2 else {})
+    local, number = random.choice(["ann", "jd81", "zoë"]), random.randrange(100_000, 999_999)
+    names = random.sample(["Jane Doe", "Nora O'Neil", "Zoë Li", "Tom Null", "Li, Wei"], 4)
+    addresses = [f"{start}{local}@example.com" for start in ("", "jo", "mary.")]
+    addresses.append(f"{local}@example.com.au")
+    numbers = [number, number * 10, number + 1_000_000, number * 100 + 7]
+    people = list(zip(names, addresses, random.sample(numbers, 4), strict=True))
+    shapes = [
+        lambda value: value,
+        lambda value: [None, True, value],
+        lambda value: {"email": None, "order": {"lines": (1, value)}},
+        lambda value: {value: False},
+        lambda value: json.dumps({"name": None, "to": value}),
+        lambda value: f"Sent to\n{value}.",
+        lambda value: f"exports/{value}.csv",
+    ]
+    later = echo.using(delay=3600)
+    ways = [
+        later.enqueue,
+        echo.enqueue,
+        lambda value: later.using(meta={"note": value}).enqueue(),
+        lambda value: celery_tasks.keep.apply_async([value], countdown=3600),
+    ]
+    for person in people:
+        for value in person * 3:
+            random.choice(ways)(random.choice(shapes)(value))
+            owners[ActiveJob.objects.latest("pk").pk] = person
+        owners[later.enqueue(person[1]).id] = person
+        owners[later.using(idempotency_key=f"welcome-{person[1]}").enqueue().id] = person
+    run_jobs()
+    listed = random.sample(people, 2)
+    cells = [str(value) for person in listed for value in person]
+    cells += random.sample(["NULL", "null", "N/A", "None", "-", "", "Email", "Name"], 4)
+    random.shuffle(cells)
+    stream = io.StringIO()
+    quoting = random.choice([csv.QUOTE_ALL, csv.QUOTE_MINIMAL])
+    csv.writer(stream, quoting=quoting).writerows([cell] for cell in ["Customer", *cells])
+    monkeypatch.setattr("sys.stdin", io.StringIO(stream.getvalue()))
+
+    # Other people's addresses may be doubtful.
+    with suppress(CommandError):
+        answer("pgjobs_erase", "--text=-")
+
+    erased = CompletedJob.objects.filter(payload={"$erased": True})
+    theirs = {job_id for job_id in owners if owners[job_id] in listed}
+    assert set(erased.values_list("pk", flat=True)) == theirs
+
+
 def test_the_database_finds_an_address_at_the_same_boundaries():
     for number, person in enumerate(PEOPLE):
         for form in FORMS:
@@ -123,6 +180,74 @@ def test_a_longer_address_is_reported_and_a_part_of_one_still_matches():
 
     assert erase(Person(text=ANN)).uncertain == [f"job {job.id}"]
     assert erase(Person(text="@example.com")).jobs == 1
+
+
+def test_an_address_is_found_in_a_key_and_in_a_file_name():
+    echo.using(idempotency_key=f"welcome-{ANN}").enqueue()
+    echo.using(idempotency_key=f"reminder_{ANN}").enqueue()
+    echo.enqueue(f"exports/{ANN}.csv")
+    put_schedule(None, echo, name=f"digest-{ANN}", cron="@monthly")
+    others = [echo.enqueue(one).id for one in (f"jo{ANN}", f"mary.{ANN}", f"{ANN}.au")]
+    others.append(echo.using(idempotency_key=f"welcome-mary.{ANN}").enqueue().id)
+
+    done = answer("pgjobs_erase", text=ANN)
+
+    assert (done["jobs"], done["schedules"], done["uncertain"]) == (3, 1, [])
+    assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == others
+
+
+def test_a_key_that_may_be_an_address_is_left_and_fails_the_command():
+    keyed = echo.using(idempotency_key=f"mary-{ANN}").enqueue()
+    mailed = echo.enqueue(f"mary-{ANN}")
+
+    with pytest.raises(CommandError, match=f"job {keyed.id}"):
+        answer("pgjobs_erase", text=ANN)
+
+    assert erase(Person(text=ANN)).uncertain == [f"job {keyed.id}", f"job {mailed.id}"]
+    assert ActiveJob.objects.count() == 2
+
+
+@pytest.mark.parametrize("encryption", [{}, ENCRYPTED])
+def test_neither_syntax_nor_part_of_a_number_is_a_match(celery, settings, encryption):
+    settings.PGJOBS = settings.PGJOBS | encryption
+    others = [None, True, 10420, 21042, 0.1042, "a\noral exam"]
+    echo.enqueue(others)
+    run_jobs()
+    celery_tasks.keep.apply_async([others], argsrepr="")
+    record(None, "pause queue", details={"note": others})
+
+    for text in ("null", "true", "1042", "Nora"):
+        done = erase(Person(text=text))
+        assert done.jobs == done.entries == 0, text
+    for value in (1042, "C1042", "?q=id%201042"):
+        echo.enqueue(value)
+        record(None, "pause queue", details={"note": value})
+    done = erase(Person(text="1042"))
+    assert done.jobs == done.entries == 3
+
+
+def test_an_erased_result_does_not_read_as_none(declare, settings):
+    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+
+    @declare()
+    def total(context: JobContext):
+        for parent in context.parents:
+            with pytest.raises(ResultNotStored, match="erased"):
+                _ = parent.result
+        return len(context.parents)
+
+    members = [echo.enqueue(ANN) for _ in range(2)]
+    waiting = total.using(after=members, delay=60).enqueue()
+    run_jobs()
+    purge([members[1].id])
+
+    erase(Person(text=ANN))
+
+    with pytest.raises(ResultNotStored, match="erased"):
+        _ = get_job(members[0].id).result
+    advance(timedelta(minutes=2))
+    run_jobs()
+    assert waiting.result == 2
 
 
 @pytest.mark.parametrize("encryption", [{}, ENCRYPTED])
@@ -155,7 +280,7 @@ def test_sealed_results_without_a_job_are_erased(celery, settings):
     assert JobDependency.objects.get().result
 
     assert erase(Person(text=ANN)).jobs == 1
-    assert JobDependency.objects.get().result is None
+    assert JobDependency.objects.get().result == ERASED_RESULT
 
 
 class TestLists:
@@ -180,13 +305,22 @@ class TestLists:
 
     @pytest.mark.parametrize(
         "text",
-        ["Spring Sale\n@", "Kunden\n@", "Sale\nName\nAnn Lee", "Name,Note\nAnn Lee,x", "Ann;@"],
+        ["Sale\nName\nAnn Lee", "Name,Note\nAnn Lee,x", "Ann;@"],
     )
     def test_a_doubtful_line_stops_the_erasure(self, erase_list, text):
         with pytest.raises(CommandError, match="Line 1"):
             erase_list(text)
 
         assert not CompletedJob.objects.exists()
+
+    @pytest.mark.parametrize("text", ["Spring Sale\n@", "@\nSpring Sale", "Name\nSpring Sale\n@"])
+    def test_a_name_is_accepted_on_any_line(self, erase_list, text):
+        assert erase_list(text) == 2
+
+    def test_a_placeholder_is_skipped(self, erase_list):
+        collect.enqueue(coupon=None, note="NULL, N/A, none, unknown or ----, \\N, 0000")
+
+        assert erase_list('"email"\n@\nNULL\nN/A\nNone\n(unknown)\n----\n\\N\n0000') == 1
 
     def test_the_matches_of_each_line_are_shown(self, erase_list, capsys):
         assert erase_list("Ann Lee\n@\nexample.com") == 3
@@ -195,28 +329,6 @@ class TestLists:
             "2: 1",
             "3: 2",
         ]
-
-
-@pytest.mark.parametrize("all_files", [False, True])
-def test_the_file_of_another_installation_is_kept_and_named(settings, tmp_path, all_files):
-    backend = "django.core.files.storage.FileSystemStorage"
-    storage = {"BACKEND": backend, "OPTIONS": {"location": tmp_path}}
-    settings.STORAGES = {**settings.STORAGES, "jobs": storage}
-    settings.PGJOBS = {"PAYLOAD_STORAGE": "jobs", "MAX_PAYLOAD_BYTES": 1000}
-    echo.enqueue(f"{ANN} " * 100)
-    (own,) = tmp_path.rglob("*.json")
-    foreign = own.rename(own.with_stem("0" * 32))
-    payload = json.dumps(ActiveJob.objects.get().payload).replace(own.stem, foreign.stem)
-    ActiveJob.objects.update(payload=json.loads(payload))
-
-    if all_files:
-        answer("pgjobs_erase", "--all-files", text=ANN)
-    else:
-        with pytest.raises(CommandError, match=foreign.name):
-            answer("pgjobs_erase", text=ANN)
-
-    assert foreign.exists() != all_files
-    assert CompletedJob.objects.get().payload == {"$erased": True}
 
 
 def test_archives_and_other_result_backends_are_named(connection, celery, monkeypatch, capsys):
@@ -257,6 +369,31 @@ def test_children_inherit_tags_unless_they_may_be_someone_elses(declare, setting
     left = {job.payload["value"]: job.pk for job in ActiveJob.objects.all()}
     assert left.keys() == {"other", "shared", *(() if inherits else ("plain", "tagged"))}
     assert done.uncertain == [f"job {left['shared']}"] * inherits
+
+
+def test_tags_pass_through_unique_jobs(declare, settings):
+    settings.PGJOBS = {"INHERIT_TAGS": True, "UNIQUE_NEXT_RUN": True}
+
+    @declare(unique_by="account")
+    def poll(account, run=1):
+        poll.using(delay=3600 if run == 2 else None).enqueue(account, run + 1)
+
+    @declare(unique_by="account")
+    def sync(account):
+        echo.using(delay=3600).enqueue()
+
+    @declare()
+    def order():
+        sync.enqueue(1)
+
+    poll.using(tags=["customer:1"]).enqueue(1)
+    order.using(tags=["customer:1"]).enqueue()
+    run_jobs()
+
+    done = erase(Person(tag="customer:1"))
+
+    shared = [CompletedJob.objects.get(job_name=sync.name), ActiveJob.objects.get()]
+    assert (done.jobs, done.uncertain) == (4, [f"job {job.pk}" for job in shared])
 
 
 def test_the_child_of_a_chunk_inherits_only_what_all_its_jobs_have(declare, settings):

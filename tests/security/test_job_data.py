@@ -47,13 +47,17 @@ def test_every_column_is_listed_or_has_no_personal_data(connection):
 
 def test_the_statements_of_an_erasure_name_every_place():
     for table, name in [("jobs_completed", "erase_jobs"), ("job_attempts", "erase_attempts")]:
-        assert {*re.findall(r"(\w+) = (?:NULL|')", statement(name))} == {*place_of(table).columns}
+        assert {
+            *re.findall(
+                r"(\w+) = (?:NULL|'|nullif|CASE WHEN .* @ERASED_RESULT END)", statement(name)
+            )
+        } == {*place_of(table).columns}
     for place in places_of(GATE):
         assert f"@delete_for_jobs({place.table}," in statement("erase_jobs")
     for place in places_of(TRACE):
         parts = [one for one in statement("erase_text").split("\n)") if place.table in one]
         for column in place.columns:
-            assert re.search(rf"@mentions\(.*\.{column}\b", "".join(parts)), place
+            assert re.search(rf"@(json_)?mentions\(.*\.{column}\b", "".join(parts)), place
 
 
 def test_a_purge_deletes_the_cursor(tables):

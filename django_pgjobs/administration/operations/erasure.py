@@ -9,19 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, Final
 
 from django.db import transaction
 
 from ...conf import get_connection
-from ...definitions.arguments.files import delete_files, files_of, select_own
-from ...definitions.arguments.payloads import encode_value
-from ...exceptions import (
-    InvalidPayload,
-    OperationError,
-    StorageUnavailable,
-)
+from ...definitions.arguments.files import delete_files, select_foreign
+from ...definitions.arguments.payloads import ERASED, encode_value
+from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
+from ...job_data import ERASED_RESULT
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...states import EndReason
 from ...store.administer import Cause, erase_attempts, erase_jobs, erase_text
@@ -33,7 +29,8 @@ from ..access.tenants import tenants_of
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
-from ..privacy.erasure_search import Search
+from ..privacy.erasure_search import KEPT_FILES, Search
+from ..privacy.texts import Subject
 from ..privacy.unreached import find_unreached
 from .cancellations import cancel_because
 from .reasons import check_reason
@@ -51,8 +48,8 @@ class Person:
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
             date, time or email address matches in any ordinary spelling. The top level of an
             outbox event's data counts as arguments too, and so do those of a Celery task.
-        text: case-insensitive text anywhere in a job's data. A whole email address doesn't match
-            inside a longer one, and the names of arguments don't match.
+        text: case-insensitive text in any value of a job. An email address or a number doesn't
+            match inside a longer one, and the names of arguments don't match.
 
     Raises:
         OperationError: no attribute is given, a value can't occur in a job, or the text is too
@@ -101,10 +98,10 @@ class Erasure:
             that names the job and the file. Restore the file or purge the job.
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
-        uncertain: jobs that were left alone because they may be someone else's, as in "job 7".
-            They have the address inside a longer one, or are unique children of a tagged job.
+        uncertain: what was left alone because it may be someone else's, as in "job 7". It has the
+            address inside a longer one, or descends from a tagged job through a unique one.
         kept_files: argument files of erased jobs that another installation may have written, as
-            in a copy of the database. Delete them if they are this one's.
+            in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
     """
 
@@ -144,25 +141,24 @@ def erase(
     tenants = tenants_of(actor)
     search = Search((person, *others), tenants)
     done = Erasure()
-    ids = search.find(ActiveJob)
     # Cancel before the slow search of the history, so that none of them starts in the meantime.
-    _cancel_with_hooks(actor, ids)
-    ids, done.running = _cancel_with_hooks(actor, {*ids, *search.find(CompletedJob)})
+    _cancel_with_hooks(actor, search.find_unfinished())
+    ids, schedules = search.find_all()
+    ids, done.running = _cancel_with_hooks(actor, ids)
     for part in batched(ids, BATCH):
         # A job may have been redriven meanwhile.
         done.running += _unfinished(part)
         with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
             search.tasks.erase_results(find_task_ids(part))
-            _delete_files(part, done, all_files=all_files)
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
-        _delete_schedules(search.find(CronSchedule), done)
+        _delete_schedules(schedules, done)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = [*search.texts.patterns.values()] if tenants is None else []
         done.entries = sum(erase_text(connection, text) for text in texts)
         for copy in search.find_sealed_copies() if texts else ():
-            copy.update(result=None)
+            copy.update(result=ERASED_RESULT)
         results = search.find_other_results()
         for start in range(0, len(results), BATCH):
             search.tasks.erase_results(results[start : start + BATCH])
@@ -170,10 +166,12 @@ def erase(
         if done.schedules or texts or results:
             details = {"schedules": done.schedules, "entries": done.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
-    done.unreadable = sorted(search.unreadable | search.tasks.unreadable)
+    for part in batched(sorted({*ids, *search.with_kept_files}), BATCH):
+        done.kept_files += _delete_files(part, all_files=all_files)
+    done.unreadable = sorted(search.unreadable)
     done.lost_files = sorted(search.lost_files)
     done.undecoded = sorted(search.undecoded)
-    done.uncertain = [f"job {one}" for one in sorted(search.uncertain - {*ids, *done.running})]
+    done.uncertain = search.find_doubtful([*ids, *done.running])
     done.unreached = find_unreached()
     return done
 
@@ -187,27 +185,22 @@ def count(*persons: Person) -> int:
     """
     require_all_rows()
     search = Search(persons, None)
-    jobs = {*search.find(ActiveJob), *search.find(CompletedJob)}
-    others = len(search.find(CronSchedule)) + len(search.find_other_results())
-    return len({*jobs, *find_erasable_hooks(jobs)}) + others
+    jobs, schedules = search.find_all()
+    return len({*jobs, *find_erasable_hooks(jobs)}) + len(schedules + search.find_other_results())
 
 
-def find_matches(persons: list[Person]) -> list[set[str]]:
-    """Return what each person matches on this shard, as in "job 7". Raises like ``count``."""
+def find_matches(persons: list[Person]) -> list[set[Subject]]:
+    """Return what the text of each person matches on this shard. Raises like ``count``."""
     require_all_rows()
-    everyone = Search(tuple(persons), None)
-    searches = [(Search((one,), None, everyone), set[str]()) for one in persons]
-    for model, kind in ((ActiveJob, "job"), (CronSchedule, "schedule"), (CompletedJob, "job")):
-        # Scan the table once, and only its matches for each person.
-        for part in batched(everyone.find(model), BATCH):
-            for search, found in searches:
-                found.update(f"{kind} {pk}" for pk in search.find(model, part))
-    return [found.union(search.find_other_results()) for search, found in searches]
+    search = Search(tuple(persons), None)
+    search.find_all()
+    search.find_other_results()
+    return [search.find_text(one.text) for one in persons]
 
 
 def find_unmatched(persons: list[Person]) -> list[Person]:
-    """Return the persons who have no job or schedule on this shard. Raises like ``count``."""
-    return [one for one, found in zip(persons, find_matches(persons), strict=True) if not found]
+    """Return the persons who have no job or schedule. Raises like ``count``."""
+    return [one for one in persons if not count(one)]
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
@@ -238,32 +231,31 @@ def _unfinished(ids: list[JobId]) -> list[Any]:
 
 def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:
     connection = get_connection()
-    with transaction.atomic(using=connection.alias):
-        tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
-        finished = [job_id for job_id in ids if job_id in tenants]
-        if finished:
-            done.jobs += erase_jobs(connection, finished)
-            done.attempts += erase_attempts(connection, finished)
-            record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
+    tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
+    if finished := [job_id for job_id in ids if job_id in tenants]:
+        done.jobs += erase_jobs(connection, finished)
+        done.attempts += erase_attempts(connection, finished)
+        record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
 
 
-def _delete_files(ids: list[JobId], done: Erasure, *, all_files: bool) -> None:
-    """Delete the jobs' files at the commit. A copy of a database shares the original's."""
-    payloads = CompletedJob.objects.filter(pk__in=ids).values_list("payload", flat=True)
-    if files := {file.name for payload in payloads for file in files_of(payload).values()}:
-        own = files if all_files else select_own(files)
-        done.kept_files += sorted(files - own)
-        transaction.on_commit(partial(_delete, sorted(own)), using=get_connection().alias)
+def _delete_files(ids: list[JobId], *, all_files: bool) -> list[str]:
+    """Delete erased jobs' files at the commit. Return those that may be another installation's."""
+    jobs = CompletedJob.objects.filter(pk__in=ids, payload={ERASED: True})
+    metas: Any = dict(jobs.filter(meta__has_key=KEPT_FILES).values_list("pk", "meta"))
+    names = {name for meta in metas.values() for name in meta[KEPT_FILES]}
+    kept = set() if all_files else select_foreign(names)
 
+    def delete() -> None:
+        try:
+            delete_files(names - kept)
+        except StorageUnavailable as error:
+            raise OperationError(f"{error} Run the erasure again to delete it.") from error
+        for job_id, meta in metas.items():
+            if kept.isdisjoint(meta.pop(KEPT_FILES)):
+                jobs.filter(pk=job_id).update(meta=meta or None)
 
-def _delete(files: list[str]) -> None:
-    try:
-        delete_files(files)
-    except StorageUnavailable as error:
-        raise OperationError(
-            f"{error} The file's job has been erased, so pgjobs_sweep will delete the file. Run "
-            "the erasure again for the remaining jobs."
-        ) from error
+    transaction.on_commit(delete, using=get_connection().alias)
+    return sorted(kept)
 
 
 def _delete_schedules(ids: list[int], done: Erasure) -> None:

@@ -80,7 +80,8 @@ def keeping_outlines(ids: list[JobId], texts: Texts) -> Iterator[None]:
     for job_id, outline in outlines.items():
         stored = json.dumps(outline, ensure_ascii=False, default=str)
         if outline and not texts.find_parts(stored):
-            CompletedJob.objects.filter(pk=job_id).update(meta={OUTLINE: json.loads(stored)})
+            job = CompletedJob.objects.filter(pk=job_id)
+            job.update(meta=(job.get().meta or {}) | {OUTLINE: json.loads(stored)})
 
 
 def outline_of(

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain
 from typing import Any, Final
 
 from django.db import models, transaction
@@ -46,9 +44,9 @@ from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS, JobMessage
 from ...store.connections.hidden_values import bound_on_server
-from ...terminal import count_for_progress, note_progress
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from .paging import page_keys
 from .places import model_of
 from .sealed_values import HOLDERS, Holder, Value, Visit
 
@@ -95,7 +93,8 @@ def reencrypt() -> Reencryption:
         done = _Pass()
         # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
         for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
-            for ids in _ids(model):
+            step = f"Checking {model._meta.verbose_name_plural}"
+            for ids in page_keys(model.objects.all(), _BATCH, step=step):
                 _reencrypt(model, ids, done)
                 if model is not CronSchedule:
                     _reencrypt_steps(model, ids, done)
@@ -127,16 +126,6 @@ class _Pass:
     sealing: set[int] = field(default_factory=set)
     outdated: int = 0
     lost_files: set[str] = field(default_factory=set)
-
-
-def _ids(model: type[Any]) -> Iterator[list[int]]:
-    """Yield the ids of all rows, in batches."""
-    rows = model.objects.order_by("pk").values_list("pk", flat=True)
-    last, done, total = 0, 0, count_for_progress(rows.count)
-    while ids := list(rows.filter(pk__gt=last)[:_BATCH]):
-        yield ids
-        last, done = ids[-1], done + len(ids)
-        note_progress(f"Checking {model._meta.verbose_name_plural}", done, total)
 
 
 def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
@@ -206,7 +195,7 @@ def _encrypted_value(row: Any, stored: str) -> str | None:
 def _reseal_table(holder: Holder, done: _Pass) -> None:
     """Encrypt a table's results, cursors, output or logs, each row in its own transaction."""
     connection, visit = get_connection(), partial(_resealed, done.sealing)
-    for row in chain.from_iterable(holder.pages()):
+    for row in holder.read():
         try:
             columns = holder.rewrite(row, visit)
         except UNREADABLE:

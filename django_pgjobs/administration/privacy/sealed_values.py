@@ -10,7 +10,6 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q, QuerySet
 
 from ...definitions.arguments.old_workers import unguard_value
-from ...definitions.arguments.payloads import encode
 from ...definitions.attempts.sealing import (
     CURSOR,
     LOG,
@@ -25,6 +24,7 @@ from ...definitions.steps.values import Owner
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.steps import JobStep
+from .paging import page_rows
 
 _PAGE: Final = 100
 
@@ -107,13 +107,9 @@ class Holder(NamedTuple):
     condition: Q
     rewrite: Callable[[Any, Visit], dict[str, Any]]
 
-    def pages(self) -> Iterator[list[Any]]:
+    def read(self) -> Iterator[Any]:
         """Yield all rows with a value."""
-        rows = self.model.objects.filter(self.condition)
-        keys = left = rows.order_by(self.key).values_list(self.key, flat=True).distinct()
-        while page := list(left[:_PAGE]):
-            yield list(rows.filter(**{f"{self.key}__in": page}))
-            left = keys.filter(**{f"{self.key}__gt": page[-1]})
+        return page_rows(self.model.objects.filter(self.condition), _PAGE, self.key)
 
     def find(self, row: Any) -> QuerySet[Any]:
         """Return a queryset of one row."""
@@ -137,48 +133,45 @@ _COPIES: Final = (
 HOLDERS: Final = (*_PARTS, *_COPIES)
 
 
-def read_sealed(jobs: QuerySet[Any]) -> Iterator[tuple[int, str | None]]:
-    """Yield the id of a job and the text of its sealed values, or None for an unreadable one."""
+def read_sealed(jobs: QuerySet[Any]) -> Iterator[tuple[int, list[Any] | None]]:
+    """Yield the id of a job and its sealed values, or None for an unreadable one."""
     ids = list(jobs.values_list("pk", flat=True))
     for start in range(0, len(ids), _PAGE):
         for holder in _PARTS:
             yield from _read_part(holder, ids[start : start + _PAGE])
 
 
-def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, str | None]]:
+def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] | None]]:
     rows = holder.model.objects.filter(holder.condition, **{f"{holder.key}__in": ids})
-    separator = "\n"
-    if holder.model is OutputPiece:
-        # A name can be split between rows. See sql/output/search_output.sql.
-        rows = rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number")
-        separator = ""
-    texts = defaultdict[int, list[str]](list)
-    for row in rows:
-        if (text := _read(holder, row)) is None:
-            yield getattr(row, holder.key), None
-        elif text:
-            texts[getattr(row, holder.key)].append(text)
-    yield from ((job_id, separator.join(parts)) for job_id, parts in texts.items())
+    if holder.model is not OutputPiece:
+        yield from ((getattr(row, holder.key), _read(holder, row)) for row in rows)
+        return
+    # A name can be split between rows. See sql/output/search_output.sql.
+    pieces = defaultdict[int, list[str]](list)
+    for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
+        if (values := _read(holder, row)) is None:
+            yield row.job_id, None
+        pieces[row.job_id] += values or ()
+    yield from ((job_id, ["".join(texts)]) for job_id, texts in pieces.items())
 
 
-def read_sealed_copies() -> Iterator[tuple[QuerySet[Any], str | None]]:
+def read_sealed_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
     """Like ``read_sealed``, for each row that saves the result of a job that left the history."""
     for holder in _COPIES:
-        for page in holder._replace(condition=Q(result__has_key="$encrypted")).pages():
-            yield from ((holder.find(row), _read(holder, row)) for row in page)
+        for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
+            yield holder.find(row), _read(holder, row)
 
 
-def _read(holder: Holder, row: Any) -> str | None:
-    texts = []
+def _read(holder: Holder, row: Any) -> list[Any] | None:
+    values = []
 
     def collect(value: Value) -> Any:
         if is_sealed(value.stored):
-            plain = value.seal.unseal(value.job_id, value.stored)
-            texts.append(plain if isinstance(plain, str) else encode(plain))
+            values.append(value.seal.unseal(value.job_id, value.stored))
         return value.stored
 
     try:
         holder.rewrite(row, collect)
     except UNREADABLE:
         return None
-    return "\n".join(texts)
+    return values

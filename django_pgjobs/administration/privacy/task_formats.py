@@ -108,12 +108,20 @@ def _decode(data: bytes, kind: str, encoding: str) -> Any:
 
 
 def walk(value: Any) -> Iterator[Any]:
-    """Yield a decoded value and everything in it but string keys. A pickle may have cycles."""
+    """Yield a decoded value and everything in it but string keys. A pickle may have cycles.
+
+    Ciphertexts and file references are left out: among thousands, one has any short text.
+    """
     waiting, seen = [value], set[int]()
     while waiting:
         if id(one := waiting.pop()) in seen:
             continue
         seen.add(id(one))
+        match one:
+            case {"$encrypted": [_, _]} | {"$file": [_, _, _]} | {"$unkept": str()} if (
+                len(one) == 1
+            ):
+                continue
         yield one
         if isinstance(one, dict):
             waiting += [*(key for key in one if not isinstance(key, str)), *one.values()]

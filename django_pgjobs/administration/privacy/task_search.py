@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from datetime import date, time
-from decimal import Decimal
 from functools import cached_property
 from typing import Any, Final
-from uuid import UUID
 
 from django.db.models import QuerySet
 
@@ -16,9 +13,10 @@ from ...conf import first_shard
 from ...definitions.attempts.sealing import UNREADABLE, unseal_bytes
 from ...definitions.registry import registry
 from ...models.celery import CeleryChordPart, CeleryResult
+from .paging import page_rows
 from .spellings import Spellings
 from .task_formats import Message, read_result, walk
-from .texts import Texts
+from .texts import Subject, Texts
 
 #: An attribute of a task's handler: a function that returns the names of the task's parameters.
 PARAMETERS: Final = "task_parameters"
@@ -29,36 +27,29 @@ _TASK_KEY: Final = "celery-task-meta-"
 #: The number of messages or results that one query reads. Each may have megabytes.
 PAGE: Final = 200
 
+RESULT: Final = "Celery result"
+
 
 @dataclass
 class TaskSearch:
-    """The part of an erasure's search that knows Celery.
-
-    Attributes:
-        wider: a search for these persons and others, whose matches save a scan of the results.
-    """
+    """The part of an erasure's search that knows Celery."""
 
     arguments: Sequence[tuple[str, Spellings]]
     texts: Texts
-    wider: TaskSearch | None = None
     unreadable: set[str] = field(default_factory=set)
     _prefixes: set[str] = field(default_factory=lambda: {""})
 
-    def is_in_message(self, message: Message) -> bool:
+    def is_in_message(self, message: Message, subject: Subject) -> bool:
         """Return whether a task, or one that it will send, has the person's data."""
-        if isinstance(message.body, bytes):
-            return self._is_in(message.body)
-        args, kwargs, embed = message.body
-        return self._is_in([_Call(message.headers.get("task"), args, kwargs), embed])
+        body = message.body
+        args, kwargs, embed = ((), {}, body) if isinstance(body, bytes) else body
+        call = _Call(message.headers.get("task"), args, kwargs)
+        return self._is_in([call, embed, *message.headers.values()], subject)
 
     @cached_property
-    def results(self) -> dict[str, list[Any]]:
-        """The stored results that have the person's data, by task id."""
-        found: dict[str, list[Any]] = {}
-        for task_id, content in self.wider.results.items() if self.wider else self._read_results():
-            if self._is_in(content):
-                found.setdefault(task_id, []).append(content)
-        return found
+    def results(self) -> set[str]:
+        """The ids of the tasks whose stored result has the person's data."""
+        return {key for key, value in self._read_results() if self._is_in(value, (RESULT, key))}
 
     def erase_results(self, task_ids: Collection[str]) -> None:
         """Delete the results of these tasks. A chord that still needs one of them will fail."""
@@ -84,23 +75,23 @@ class TaskSearch:
 
     def _scan(self, rows: QuerySet[Any], column: str) -> Iterator[tuple[str, Any]]:
         """Yield a column and the decoded result of each row, or None without its key."""
-        rest = rows
-        while page := list(rest.order_by("pk")[:PAGE]):
-            for row in page:
-                key, result = getattr(row, column), None
-                try:
-                    result = read_result(unseal_bytes(bytes(row.result)))
-                except UNREADABLE:
-                    if self.texts or self.arguments:
-                        self.unreadable.add(f"Celery result {key}")
-                yield key, result
-            rest = rows.filter(pk__gt=page[-1].pk)
+        for row in page_rows(rows, PAGE):
+            key, result = getattr(row, column), None
+            try:
+                result = read_result(unseal_bytes(bytes(row.result)))
+            except UNREADABLE:
+                if self.texts or self.arguments:
+                    self.unreadable.add(f"{RESULT} {key}")
+            yield key, result
 
-    def _is_in(self, value: Any) -> bool:
+    def _is_in(self, value: Any, subject: Subject) -> bool:
         parts = list(walk(value))
-        tasks = {str(_fields_of(part).get("task")) for part in parts}
-        text = "\0".join(one for one in map(_text_of, parts) if one not in tasks)
-        return self.texts.is_in(text, _names_in(parts)) or any(
+        calls = list(filter(None, map(_fields_of, parts)))
+        tasks = {str(call.get("task")) for call in calls}
+        names = {str(name) for call in calls for name in (*call, *call["kwargs"])}
+        values = (one for one in parts if not (isinstance(one, str) and one in tasks))
+        self.texts.search(values, subject, names)
+        return subject in self.texts.matches or any(
             name == given and wanted.is_spelled_by(argument)
             for part in (parts if self.arguments else ())
             for given, argument in _arguments_of(part)
@@ -142,28 +133,6 @@ def _fields_of(value: Any) -> dict[str, Any]:
     """Return the fields of a call or a signature, or none for any other value."""
     fields = vars(value) if isinstance(value, _Call) else value
     return fields if isinstance(fields, dict) and isinstance(fields.get("kwargs"), dict) else {}
-
-
-def _names_in(parts: list[Any]) -> set[str]:
-    calls = filter(None, map(_fields_of, parts))
-    return {str(name) for call in calls for name in (*call, *call["kwargs"])}
-
-
-def names_in_message(message: Message) -> set[str]:
-    """Return the names of a message's headers and keyword arguments."""
-    if isinstance(message.body, bytes):
-        return set(message.headers)
-    args, kwargs, embed = message.body
-    return {*message.headers, *_names_in([_Call(None, args, kwargs), *walk(embed)])}
-
-
-def _text_of(value: Any) -> str:
-    if isinstance(value, dict):
-        return "".join(f',"{key}":' for key in value if isinstance(key, str))
-    if isinstance(value, bytes | bytearray):
-        return value.decode(errors="replace")
-    is_text = isinstance(value, str | int | float | Decimal | UUID | date | time | Exception)
-    return str(value) if is_text else ""
 
 
 def _private_part(result: Any) -> Any:

@@ -1,83 +1,152 @@
 """The rule by which an erasure matches a text.
 
-A text matches anywhere and in any case, with two exceptions: a whole email address isn't part of a
-longer address, and a word isn't the name of an argument or a field. The patterns here mean the
-same to Python and to PostgreSQL, where the fragment ``mentions`` applies them.
+A text matches any stored value that contains it, in any case, but not as part of a longer number
+or email address. A file extension after an address, or a label before it in a key, is no part of
+it. An address that other punctuation makes longer is doubtful, unless it is known to be real.
+The patterns mean the same to Python and to PostgreSQL, where ``mentions`` applies them.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterable
-from typing import Final
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from datetime import date, time
+from decimal import Decimal
+from typing import Any, Final
 from unicodedata import normalize
 from urllib.parse import quote
+from uuid import UUID
 
 from ...definitions.arguments.payloads import encode
 from ...job_data import FIELD_NAME
 from .spellings import spell_uuids
+from .task_formats import walk
 
 ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
 
 #: Not \w, which depends on the server's locale, and includes scripts without spaces between words.
 _LETTERS: Final = r"0-9a-z\u00c0-\u02af\u0300-\u052f"
 
-#: What ends in a letter or a digit, but isn't part of an address that follows.
+#: What ends in a letter or a digit, but isn't part of an address or a number that follows.
 _ESCAPES: Final = (
     r"\\[bfnrt]|\\(?:x|u00)[0-9ab][0-9a-f]|\\u[2-9a-f][0-9a-f]{3}"  # JSON and repr()
     r"|%(?:[0-13][0-9a-f]|2[0-689acf]|[57][b-d])"  # URLs
     r"|\[[0-9;]*m"  # terminal colors
     r"|(?:^|[^a-z])b'"  # bytes
 )
+_EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|xlsx?|xml|zip)"
 _START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
-_END: Final = rf"(?![{_LETTERS}]|(?:-[{_LETTERS}-]*)?\.[{_LETTERS}])"
+_END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
-_WORD: Final = re.compile(r"\w+", re.ASCII)
+#: What punctuation can join to the start and to the end of an address.
+_BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
+_AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
+
+#: A whole value that adds "mary." or ".au" is a real address. Programs join with "-" and "_".
+_REAL_PART: Final = re.compile(r"[^-_]*[.+']|\.[a-z]{2}")
+
+_FIELD_IN_REPR: Final = re.compile(rf"[{{,] ?'({FIELD_NAME})':")
+
+#: What holds a value, such as ("job", 7).
+Subject = tuple[str, Any]
 
 
 class Texts:
-    """The texts that an erasure searches for.
+    """The texts that an erasure searches for, and where it has seen them.
 
     Attributes:
-        patterns: a regular expression for each spelling. Only a value that contains the spelling
-            can match it, which is much faster to check.
+        patterns: a regular expression for each spelling, which a match must contain.
+        matches: the texts that each subject has.
     """
 
     def __init__(self, texts: Iterable[str]) -> None:
         self.patterns: dict[str, str] = {}
+        self.matches = defaultdict[Subject, set[str]](set)
+        self._texts = defaultdict[str, set[str]](set)
+        self._longer = defaultdict[str, set[Subject]](set)
+        self._keys: dict[Subject, tuple[str, str]] = {}
+        self._real: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
-            start, end = (_START, _END) if ADDRESS.fullmatch(composed) else ("", "")
-            spellings = _spell(text) | _spell(composed) | _spell(normalize("NFD", text))
-            self.patterns |= {one: start + re.escape(one) + end for one in spellings}
+            start = rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})" if text[0].isdigit() else ""
+            end = r"(?!\.?[0-9])" if text[-1].isdigit() else ""
+            start, end = (_START, _END) if ADDRESS.fullmatch(composed) else (start, end)
+            for one in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
+                self.patterns[one] = start + re.escape(one) + end
+                self._texts[one].add(text)
 
     def __bool__(self) -> bool:
         return bool(self.patterns)
 
-    def is_in(self, stored: str, names: Collection[str] = ()) -> bool:
-        """Return whether text or JSON has one of the texts. ``names`` are those of arguments."""
-        return any(
-            _has_word(stored, one, names)
-            if _WORD.fullmatch(one)
-            else re.search(self.patterns[one], stored, re.I)
-            for one in self.find_parts(stored)
-        )
+    def search(self, parts: Iterable[Any], subject: Subject, names: Collection[str] = ()) -> None:
+        """Record the texts among the parts that ``walk`` yields. ``names`` are of arguments."""
+        for value, is_field in _read_values(parts, names) if self else ():
+            for one in self.find_parts(value):
+                # The key of a dict can be data, such as a username.
+                if value == one if is_field else re.search(self.patterns[one], value, re.I):
+                    self.matches[subject] |= self._texts[one]
+                elif self.patterns[one].endswith(_END):
+                    self._note_longer(one.lower(), value.lower(), subject)
+
+    def search_key(self, key: str, subject: Subject) -> None:
+        """Like ``search``, but leave a label and an address to ``accept_keys``."""
+        for one in filter(ADDRESS.fullmatch, self.find_parts(key)):
+            if re.fullmatch(rf"[a-z]+[-_]{re.escape(one)}", key, re.I):
+                self._keys[subject] = key.lower(), one
+        self.search([] if subject in self._keys else [key], subject)
+
+    def accept_keys(self) -> None:
+        """Decide on those keys. One that is also among the values may be someone's address."""
+        for subject, (key, one) in self._keys.items():
+            if key in self._longer:
+                self._longer[key].add(subject)
+            else:
+                self.matches[subject] |= self._texts[one]
 
     def find_parts(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
         folded = stored.upper()
         return [one for one in self.patterns if one.upper() in folded]
 
+    def find_doubtful(self) -> set[Subject]:
+        """Return the subjects with a longer address that isn't known to be someone else's."""
+        real = tuple(self._real)
+        return {
+            one for key, some in self._longer.items() if not key.endswith(real) for one in some
+        }
 
-def _has_word(stored: str, word: str, names: Collection[str]) -> bool:
-    # The key of a dict can be data, such as a username.
-    if word not in names and re.search(rf"[\"']{word}\\*[\"']:", stored):
-        return True
-    for name in names:
-        if word.upper() in name.upper():
-            stored = re.sub(rf"[\"']{re.escape(name)}\\*[\"']:", " ", stored)
-    return word.upper() in re.sub(FIELD_NAME, " ", stored).upper()
+    def _note_longer(self, address: str, value: str, subject: Subject) -> None:
+        for longer in re.findall(_BEFORE + re.escape(address) + _AFTER, value):
+            self._longer[longer].add(subject)
+            if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
+                self._real.add(longer)
+
+
+def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple[str, bool]]:
+    """Yield the text of each value or key, and whether it looks like the name of a field."""
+    for part in parts:
+        if isinstance(part, dict):
+            keys = (key for key in part if isinstance(key, str) and key not in names)
+            yield from ((key, bool(re.fullmatch(FIELD_NAME, key))) for key in keys)
+        elif isinstance(part, bytes | bytearray):
+            yield from _read_values([part.decode(errors="replace")], names)
+        elif isinstance(part, str) and (parsed := _parse(part)) is not part:
+            yield from _read_values(walk(parsed), names)
+        elif isinstance(part, str | int | float | Decimal | UUID | date | time | Exception):
+            pieces = [] if isinstance(part, bool) else _FIELD_IN_REPR.split(str(part))
+            yield from ((one, False) for one in pieces[::2])
+            yield from ((one, True) for one in pieces[1::2] if one not in names)
+
+
+def _parse(text: str) -> Any:
+    """Parse a string that holds JSON, as a step's result does. Return any other as it is."""
+    with suppress(ValueError, RecursionError):
+        if text.startswith(("{", "[", '"')) or text in {"null", "true", "false"}:
+            return json.loads(text, parse_float=str)
+    return text
 
 
 def _spell(text: str) -> set[str]:

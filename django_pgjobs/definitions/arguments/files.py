@@ -6,7 +6,7 @@ have contained, so an encrypted argument stays encrypted.
 
 A file is written before its job and never modified. No row or database owns it: copying a payload
 copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs. Its name starts
-with the id of the installation that wrote it, because several may share a storage.
+with the ids of the installation that wrote it, because several may share a storage.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from hashlib import sha256
 from secrets import token_hex
 from typing import Any, Final, NamedTuple
@@ -27,7 +27,7 @@ from django.core.files.storage import Storage, storages
 
 from ...conf import get_settings, get_shards
 from ...exceptions import PayloadTooLarge, StorageUnavailable, UndecodablePayload
-from ...store.installation import installation_id
+from ...store.installation import ROUTE_DIGITS, Installation, read_installation
 from ..definition import JobDefinition
 from .payloads import encode
 
@@ -127,23 +127,40 @@ def files_of(arguments: Any) -> dict[str, PayloadFile]:
     return files
 
 
-def list_files(*, before: date) -> set[str]:
-    """Return the names of the files that were written before a UTC date."""
+def list_files(*, before: date = date.max, since: date = date.min) -> set[str]:
+    """Return the names of the files that were written between two UTC dates."""
     with _storage("list its files") as storage:
-        folders = [f"{_FOLDER}/{day}" for day in _days(storage) if day < before.isoformat()]
+        folders = [f"{_FOLDER}/{day}" for day in _days(storage) if str(since) <= day < str(before)]
         names = [f"{folder}/{file}" for folder in folders for file in storage.listdir(folder)[1]]
     return set(filter(_NAME.fullmatch, names))
 
 
 def select_own(names: Iterable[str]) -> set[str]:
     """Return the files that this installation is known to have written."""
-    ids = tuple(_installation_ids())
-    return {name for name in names if name.rpartition("/")[2].startswith(ids)}
+    routes = {route for one in _installations() for route in one.routes}
+    return {name for name in names if _stem_of(name)[:ROUTE_DIGITS] in routes}
+
+
+def select_foreign(names: set[str]) -> set[str]:
+    """Return the files that exist, and that another installation may have written.
+
+    Another route, such as a pooler, is ours if one of these files or a recent one came through it
+    from the server that is running now.
+    """
+    if not names or not (others := names - select_own(names)):
+        return set()
+    servers = tuple(one.server for one in _installations(fresh=True))
+    with suppress(StorageUnavailable), _storage("find its files") as storage:
+        stems = map(_stem_of, others | list_files(since=datetime.now(UTC).date() - timedelta(1)))
+        routes = {one[:ROUTE_DIGITS] for one in stems if one.startswith(servers, ROUTE_DIGITS)}
+        others = {name for name in others if _stem_of(name)[:ROUTE_DIGITS] not in routes}
+        others = set(filter(storage.exists, others))
+    return others
 
 
 def delete_files(names: Iterable[str]) -> None:
     """Delete files, ignoring those that do not exist."""
-    for name in names:
+    for name in filter(_NAME.fullmatch, names):
         with _storage(f"delete {name}") as storage:
             storage.delete(name)
 
@@ -174,14 +191,19 @@ def _write(value: Any) -> PayloadFile:
 
 def _new_stem() -> str:
     # Earlier releases read only names of 32 hexadecimal digits.
-    return (next(_installation_ids(), "") + token_hex(16))[:32]
+    ids = next((one.routes[0] + one.server for one in _installations()), "")
+    return (ids + token_hex(16))[:32]
 
 
-def _installation_ids() -> Iterator[str]:
+def _stem_of(name: str) -> str:
+    return name.rpartition("/")[2]
+
+
+def _installations(*, fresh: bool = False) -> Iterator[Installation]:
     for alias in get_shards():
         # Without an id, a file is merely kept for too long.
         with suppress(psycopg.Error, ImproperlyConfigured):
-            yield installation_id(alias)
+            yield read_installation(alias, fresh=fresh)
 
 
 def _read(file: PayloadFile) -> bytes | None:

@@ -60,7 +60,7 @@ class Command(ShardCommand):
             "--text",
             **many,
             type=str,
-            help="Match anything that contains this text, such as an email address. Use - to read "
+            help="Match any value with this text, such as an email address. Use - to read "
             "lines from standard input, which keeps them out of the process list.",
         )
         parser.add_argument(
@@ -99,13 +99,19 @@ class Command(ShardCommand):
                 raise
             # The erasure reports this, after it has done what it can.
             return list(listed.persons.values())
-        persons = listed.confirm(matches)
-        for number in sorted({*listed.headings, *matches} - persons.keys()):
-            self.warn(f"Line {number} is a title or a heading, and is skipped.")
+        persons = {key: one for key, one in listed.persons.items() if key not in listed.titles}
+        for number in listed.titles:
+            if others := matches[number].difference(*(matches[one] for one in persons)):
+                raise CommandError(
+                    f"Line {number} is above the heading, but only it matches {len(others):,} "
+                    "jobs. Nothing was changed. Remove it, or move it down if it names a person."
+                )
+        for number in sorted(listed.skipped + listed.titles):
+            self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
         for number in persons:
             self.stderr.write(f"Matches of line {number}: {len(matches[number]):,}", str)
-        if unmatched := {number: one for number, one in persons.items() if not matches[number]}:
-            _require_one_column(unmatched, aliases)
+        if unmatched := [number for number in persons if not matches[number]]:
+            _require_one_column({number: persons[number] for number in unmatched}, aliases)
             numbers = ", ".join(map(str, unmatched))
             self.warn(f"These lines of the input match no job or schedule: {numbers}.")
         return list(persons.values())
@@ -127,7 +133,7 @@ class Command(ShardCommand):
                 shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
             )
         self.write(done, _lines_of(done), options)
-        found = replace(done, undecoded=[], uncertain=[], unreached=[])
+        found = replace(done, undecoded=[], unreached=[])
         if found == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING)
         self._warn_of_rest(done)
@@ -136,12 +142,6 @@ class Command(ShardCommand):
     def _warn_of_rest(self, done: Erasure) -> None:
         if done.unreached:
             self.warn(f"Not searched: {', '.join(done.unreached)}. Erase the data there yourself.")
-        if done.uncertain:
-            self.warn(
-                f"Jobs that may be someone else's were left alone: {len(done.uncertain):,}, such "
-                f"as {done.uncertain[0]}. They have the address inside a longer one, or are "
-                "unique children of a job with the tag. --json lists them all."
-            )
         if done.undecoded:
             self.warn(
                 f"{len(done.undecoded)} Celery tasks, such as {done.undecoded[0]}, can't be "
@@ -172,7 +172,14 @@ class Command(ShardCommand):
             raise CommandError(
                 f"The jobs were erased, but not files such as {done.kept_files[0]}, which may be "
                 "another installation's. In a copy of the database, leave them. After a restore "
-                "or a move, delete the listed files, and use --all-files from now on."
+                "or a move, run this command again with --all-files."
+            )
+        if done.uncertain:
+            raise CommandError(
+                f"Doubtful matches were left alone: {len(done.uncertain):,}, such as "
+                f"{done.uncertain[0]}. They have the address inside a longer one, or descend from "
+                "a job with the tag through a unique job. Erase those that are this person's with "
+                "--argument or a longer --text. --json lists them all."
             )
 
 
@@ -182,8 +189,8 @@ def _read_list() -> ErasureList:
     return parse_erasure_list(lines, is_typed=sys.stdin.isatty())
 
 
-def _match_lines(persons: dict[int, Person], aliases: list[str]) -> dict[int, set[str]]:
-    matches: dict[int, set[str]] = {number: set() for number in persons}
+def _match_lines(persons: dict[int, Person], aliases: list[str]) -> dict[int, set[Any]]:
+    matches: dict[int, set[Any]] = {number: set() for number in persons}
     for alias in aliases if persons else ():
         with on_shard(alias):
             for number, found in zip(persons, find_matches([*persons.values()]), strict=True):

@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that
--- a redrive skips the job.
+-- a redrive skips the job. So is a result, or it would read as None.
 --
 -- Returns the number of `jobs`.
 -- Locks   their rows, until commit.
@@ -23,8 +23,15 @@ WITH found AS MATERIALIZED (
 jobs AS (
     UPDATE jobs_completed
     SET payload = '{"$erased": true}',
-        result = NULL,
-        meta = NULL,
+        result = CASE WHEN jobs_completed.result <> 'null' THEN @ERASED_RESULT END,
+        -- The names of its files stay until those are deleted, so that a later erasure can finish.
+        meta = nullif(
+            jsonb_build_object('kept_files', coalesce(
+                jobs_completed.meta -> 'kept_files',
+                jsonb_path_query_array(jobs_completed.payload, '$.*."$file"[0] ? (@ like_regex "^pgjobs/[0-9a-f/-]+[.]json$")')
+            )),
+            '{"kept_files": []}'
+        ),
         idempotency_key = NULL,
         group_key = NULL,
         error_message = NULL,
@@ -44,15 +51,15 @@ seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
 -- The copies of a job's result that were saved for its dependents.
 results AS (
     UPDATE job_dependencies
-    SET result = NULL
+    SET result = @ERASED_RESULT
     WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
-        AND job_dependencies.result IS NOT NULL
+        AND job_dependencies.result <> 'null'
 ),
 outcomes AS (
     UPDATE pgjobs_batch_outcomes AS kept
-    SET result = NULL
+    SET result = @ERASED_RESULT
     WHERE kept.job_id = ANY (%(ids)s::bigint[])
-        AND kept.result IS NOT NULL
+        AND kept.result <> 'null'
 ),
 -- A job that has waited for these reads their outcomes again in its next attempt.
 waits AS (

@@ -16,7 +16,8 @@ WITH entries AS (
             WHEN @mentions(admin_audit_log.subject) THEN ''
             ELSE admin_audit_log.subject
         END
-    WHERE @mentions(concat_ws(' ', admin_audit_log.subject, admin_audit_log.reason, admin_audit_log.details::text))
+    WHERE @mentions(concat_ws(' ', admin_audit_log.subject, admin_audit_log.reason))
+        OR @json_mentions(admin_audit_log.details)
     RETURNING admin_audit_log.id
 ),
 acts AS (
@@ -60,13 +61,13 @@ breaker_reasons AS (
 ),
 results AS (
     UPDATE job_dependencies
-    SET result = NULL
-    WHERE @mentions(job_dependencies.result::text)
+    SET result = @ERASED_RESULT
+    WHERE @json_mentions(job_dependencies.result)
 ),
 batch_results AS (
     UPDATE pgjobs_batch_outcomes AS kept
-    SET result = NULL
-    WHERE @mentions(kept.result::text)
+    SET result = @ERASED_RESULT
+    WHERE @json_mentions(kept.result)
 ),
 changes AS (
     DELETE FROM pgjobs_gate_changes
@@ -75,14 +76,14 @@ changes AS (
 -- The state may quote one of the project's statements. The maintenance process soon rewrites it.
 facts AS (
     DELETE FROM database_state
-    WHERE @mentions(database_state.facts::text)
+    WHERE @json_mentions(database_state.facts)
 ),
 -- An alert may name a schedule or quote a pause's reason. Its watcher loses the lease, or it would write it back.
 alerts AS (
     UPDATE pgjobs_alerts
     SET state = '{}',
         watcher_id = ''
-    WHERE @mentions(pgjobs_alerts.state::text)
+    WHERE @json_mentions(pgjobs_alerts.state)
 ),
 outcomes AS (
     DELETE FROM outcome_counts

@@ -5,7 +5,8 @@
 --
 -- Reads both tables in one snapshot, so that a job that finishes or is redriven meanwhile is not missed.
 --
--- Returns one row: the `names` of the files, and the `last_id` examined, null if there was no job.
+-- Returns one row: the `names` of the files, and the `last_id` examined, null at the end of the tables.
+--         A batch that isn't full is the end: on a busy site, none is ever empty.
 -- Locks   nothing.
 -- Index   jobs_active_pkey, jobs_completed_pkey, in every partition
 WITH jobs AS MATERIALIZED (
@@ -16,4 +17,4 @@ WITH jobs AS MATERIALIZED (
     LIMIT %(limit)s::integer
 )
 SELECT ARRAY(SELECT jsonb_path_query(payload, '$.*."$file"[0]') #>> '{}' FROM jobs) AS names,
-    (SELECT max(id) FROM jobs) AS last_id
+    (SELECT max(id) FROM jobs HAVING count(*) = %(limit)s::integer) AS last_id

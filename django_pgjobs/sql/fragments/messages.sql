@@ -32,7 +32,8 @@ CASE WHEN @job.result IS NULL THEN 'null' WHEN @has_reader THEN @job.result END
 SELECT @reported_columns(member), NOT @is_unneeded(member) AS is_reported
 FROM pgjobs_read_members(@batch_id, with_successes => true) AS member
 UNION ALL
-SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL, kept.status = 'completed' AND kept.result IS NULL,
+SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL,
+    kept.status = 'completed' AND coalesce(kept.result = @ERASED_RESULT, true),
     NOT @is_unneeded(kept)
 FROM pgjobs_batch_outcomes AS kept
 WHERE kept.batch_id = @batch_id

@@ -40,11 +40,19 @@ LIMIT %(limit)s::integer
 FOR UPDATE SKIP LOCKED
 
 -- mentions(value): whether a value matches the `text` to erase. See administration/privacy/texts.py.
+(@value ~* %(text)s::text)
+
+-- json_mentions(value): the same for the values and keys in jsonb. The first condition only saves time.
 (
-    @value ~* %(text)s::text
-    AND (
-        %(text)s::text !~ '^[0-9A-Za-z_]+$'
-        OR @value ~ ('["'']' || %(text)s::text || '\\*["'']:')
-        OR regexp_replace(@value, @FIELD_NAME, ' ', 'g') ~* %(text)s::text
+    @value::text ~* %(text)s::text
+    AND EXISTS (
+        SELECT
+        FROM jsonb_path_query(@value, 'strict $.**') AS part (item)
+        LEFT JOIN jsonb_object_keys(CASE WHEN jsonb_typeof(part.item) = 'object' THEN part.item END) AS field (name) ON true
+        WHERE CASE
+            WHEN jsonb_typeof(part.item) IN ('string', 'number') THEN part.item #>> '{}' ~* %(text)s::text
+            WHEN field.name ~ @FIELD_NAME THEN field.name ~ ('^' || %(text)s::text || '$')
+            ELSE field.name ~* %(text)s::text
+        END
     )
 )

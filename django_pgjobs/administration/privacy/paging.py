@@ -1,0 +1,29 @@
+"""Read a table page by page, and finish even though it keeps growing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from django.db.models import QuerySet
+
+from ...terminal import count_for_progress, note_progress
+
+
+def page_keys(rows: QuerySet[Any], size: int, key: str = "pk", step: str = "") -> Iterator[Any]:
+    """Yield sorted lists of keys, up to the highest at the start. ``step`` labels the progress."""
+    last = rows.model.objects.using(rows.db).order_by(key).values_list(key).last()
+    keys = (rows.filter(**{f"{key}__lte": last[0]}) if last else rows.none()).order_by(key)
+    rest, done, total = keys, 0, count_for_progress(keys.count) if step else None
+    while page := [one for (one,) in rest.values_list(key)[:size]]:
+        yield page
+        if step:
+            note_progress(step, done := done + len(page), total)
+        # Keys that are random, such as Celery's, also arrive below the highest.
+        rest = keys.filter(**{f"{key}__gt": page[-1]}) if len(page) == size else keys.none()
+
+
+def page_rows(rows: QuerySet[Any], size: int, key: str = "pk") -> Iterator[Any]:
+    """Like ``page_keys``, but yield each row."""
+    for page in page_keys(rows, size, key):
+        yield from rows.filter(**{f"{key}__in": page})
