@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
+from itertools import count
 from threading import Event
 from time import monotonic
 from typing import Any
@@ -17,10 +18,16 @@ from typing import Any
 import psycopg
 import pytest
 from django.db import connections
-from django.test import TransactionTestCase
+from django.test import TestCase, TransactionTestCase
 from psycopg import sql
 
-from tests.kept_sessions import SpareSession, close_all_but, delete_django_rows, read_catalogs
+from tests.kept_sessions import (
+    SpareSession,
+    close_all_but,
+    delete_django_rows,
+    read_catalogs,
+    shrink_tables,
+)
 
 Connect = Callable[..., "psycopg.Connection[Any]"]
 
@@ -29,6 +36,8 @@ TIMEOUT = 10.0
 
 #: Cleans up after a test with ``tables``, and returns whether that was enough.
 _CLEAN_UP = pytest.StashKey[Callable[[], bool]]()
+
+_rollbacks = count()
 
 _TABLES = (
     "jobs_active",
@@ -106,9 +115,21 @@ def django_db_setup(django_db_setup: None) -> None:
 
 
 @pytest.fixture(scope="session")
-def _cleaner(conninfo: str) -> Iterator[SpareSession]:
-    with closing(SpareSession(conninfo)) as spare:
-        yield spare
+def _cleaner(conninfo: str) -> Iterator[Connect]:
+    """Return a function that returns the connection on which the tables are emptied."""
+    kept = [psycopg.connect(conninfo, autocommit=True)]
+
+    def cleaner() -> psycopg.Connection[Any]:
+        try:
+            kept[0].execute("")
+        except psycopg.OperationalError:
+            # Some tests terminate all sessions of their database.
+            kept.pop().close()
+            kept.append(psycopg.connect(conninfo, autocommit=True))
+        return kept[0]
+
+    yield cleaner
+    kept[0].close()
 
 
 @pytest.fixture(scope="session")
@@ -118,20 +139,19 @@ def _spare(conninfo: str) -> Iterator[SpareSession]:
 
 
 @pytest.fixture
-def tables(transactional_db: None, _cleaner: SpareSession, request: pytest.FixtureRequest) -> None:
+def tables(transactional_db: None, _cleaner: Connect, request: pytest.FixtureRequest) -> None:
     """Let a test commit: the tables are empty before it and after it."""
-    with _cleaner.connect() as cleaner:
-        _empty_on(cleaner)
-        catalogs = read_catalogs(cleaner)
+    _empty_on(_cleaner())
+    catalogs = read_catalogs(_cleaner())
     connections["default"].ensure_connection()
     kept = connections["default"].connection
 
     def clean_up() -> bool:
         close_all_but(kept)
-        with _cleaner.connect() as cleaner:
-            _empty_on(cleaner)
-            delete_django_rows(cleaner)
-            return read_catalogs(cleaner) == catalogs
+        cleaner = _cleaner()
+        delete_django_rows(cleaner)
+        _empty_on(cleaner)
+        return read_catalogs(cleaner) == catalogs
 
     request.node.stash[_CLEAN_UP] = clean_up
 
@@ -139,7 +159,7 @@ def tables(transactional_db: None, _cleaner: SpareSession, request: pytest.Fixtu
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
     """Clean up after ``tables`` without Django's ``flush``, and without closing its session."""
-    flush = TransactionTestCase._fixture_teardown
+    flush, rollback = TransactionTestCase._fixture_teardown, TestCase._fixture_teardown
     clean_up = item.stash.get(_CLEAN_UP, lambda: False)
 
     def tear_down(case: TransactionTestCase) -> None:
@@ -148,7 +168,14 @@ def pytest_runtest_teardown(item: pytest.Item) -> Generator[None]:
             close_all_but(None)
             empty_tables(conninfo_of("default"))
 
+    def roll_back(case: TestCase) -> None:
+        rollback(case)
+        default = connections["default"]
+        if next(_rollbacks) % 20 == 0 and default.connection and not default.in_atomic_block:
+            shrink_tables(default.connection)
+
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(TestCase, "_fixture_teardown", roll_back)
         patch.setattr(TransactionTestCase, "_fixture_teardown", tear_down)
         patch.setattr(TransactionTestCase, "_should_reload_connections", lambda case: False)
         return (yield)
@@ -241,6 +268,7 @@ def _empty_on(connection: psycopg.Connection[Any]) -> None:
     for name in _extra_partitions(connection):
         connection.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(name)))
     empty_rows(connection)
+    shrink_tables(connection)
 
 
 def empty_rows(connection: psycopg.Connection[Any]) -> None:

@@ -18,6 +18,12 @@ from psycopg.pq.abc import PGconn
 #: ``migrate`` fills them, and ``flush`` takes long to fill them again.
 _CATALOGS = ("django_content_type", "auth_permission")
 
+_LARGE_TABLES = """
+    SELECT oid::regclass::text FROM pg_class
+    WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace
+        AND pg_relation_size(oid) > 8 * 8192
+"""
+
 
 def reset(session: PGconn) -> bool:
     """Give a session the state of a new one. Return False if it is closed, broken or busy."""
@@ -96,3 +102,12 @@ def delete_django_rows(connection: psycopg.Connection) -> None:
         if model._meta.app_config.name.startswith("django.contrib.")
     }
     connection.execute("; ".join(f"DELETE FROM {name}" for name in tables - set(_CATALOGS)))
+
+
+def shrink_tables(connection: psycopg.Connection) -> None:
+    """Truncate the tables that hold many dead rows and no others. Nothing vacuums them."""
+    for (name,) in connection.execute(_LARGE_TABLES).fetchall():
+        if connection.execute(f"SELECT FROM {name} LIMIT 1").fetchone() is None:
+            # A table that another one refers to can't be truncated alone.
+            with suppress(psycopg.errors.FeatureNotSupported):
+                connection.execute(f"TRUNCATE {name}")
