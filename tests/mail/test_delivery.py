@@ -235,6 +235,18 @@ def test_a_log_handler_needs_no_database_and_cannot_loop(server, django_assert_n
     assert recipients(server) == [[BOB]]
 
 
+class Exiting(BaseEmailBackend):
+    def send_messages(self, messages):
+        raise SystemExit
+
+
+def test_mail_is_retried_if_the_backend_exits(configure):
+    configure(f"{__name__}.Exiting")
+    send()
+
+    assert attempt() == "failed"
+
+
 class Returning(BaseEmailBackend):
     def send_messages(self, messages):
         return messages[0].send()

@@ -348,6 +348,12 @@ def test_an_accepted_event_stays_accepted_if_its_chunk_is_interrupted(configure,
     assert [job.status for job in jobs] == ["completed", "dead"]
 
 
+def test_an_event_is_retried_if_its_backend_exits(configure, receiver):
+    configure(BACKEND=f"{__name__}.Crashing")
+
+    assert [job.status for job in deliver(receiver.url(500))] == ["failed"]
+
+
 def test_events_that_a_chunk_has_no_time_for_keep_their_attempt(configure, receiver, monkeypatch):
     configure(TIMEOUT=100, MAX_ATTEMPTS=1)
     monkeypatch.setattr(deadlines, "_CHUNK_SECONDS", 99)

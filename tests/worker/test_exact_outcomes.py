@@ -58,7 +58,7 @@ class TestExit:
         assert run(command).status == run(acommand).status == status
 
     def test_it_fails_without_the_setting(self, declare, settings):
-        settings.PGJOBS = {}
+        settings.PGJOBS = {"EXACT_OUTCOMES": False}
 
         assert run(declare(write_and_exit)).status == "failed"
 
@@ -103,16 +103,26 @@ class TestExit:
 
         assert run(workflow).status != "completed"
 
-    def test_it_does_not_complete_the_rest_of_a_chunk(self, declare):
+    @pytest.mark.parametrize(
+        ("done", "statuses"),
+        [
+            (1, ["completed", "dead", "dead"]),
+            (1, ["completed", "dead"]),
+            (2, ["completed", "completed"]),
+            (0, ["completed"]),
+        ],
+    )
+    def test_it_does_not_complete_the_rest_of_a_chunk(self, declare, done, statuses):
         @declare(chunk=3)
         def commands(jobs):
-            jobs[0].complete()
+            for job in jobs[:done]:
+                job.complete()
             sys.exit()
 
-        jobs = [commands.enqueue() for _ in range(3)]
+        jobs = [commands.enqueue() for _ in statuses]
         run_jobs(raise_errors=False)
 
-        assert [job.status for job in jobs] == ["completed", "dead", "dead"]
+        assert [job.status for job in jobs] == statuses
 
 
 class TestCancellation:

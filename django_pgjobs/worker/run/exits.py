@@ -19,6 +19,9 @@ from ..attempts import Attempt
 _ROLLED_BACK: Final = "pgjobs_has_rolled_back"
 _STEP_CALLS: Final = (Journal.call.__code__, Journal.acall.__code__)
 
+#: They return when an email or event is delivered. An exit is their backend's, and proves nothing.
+_OWN_JOBS: Final = ("django_pgjobs.mail.", "django_pgjobs.outbox.")
+
 
 @cache
 def track_rollbacks() -> None:
@@ -50,6 +53,7 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
         not (is_zero and has_exact_outcomes())
         or first.running._is_cut_short
         or first.lifecycle.is_external
+        or first.job.job_name.startswith(_OWN_JOBS)
     ):
         return False
     first.lifecycle.check_success(first.context)
@@ -69,9 +73,8 @@ def _find_damage(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
         return "rolled back an atomic block"
     if any(frame.f_code in _STEP_CALLS for frame, _ in walk_tb(error.__traceback__)):
         return "left a step unfinished"
-    if (
-        sum(isinstance(one.context, ChunkedJob) and one.context.outcome is None for one in chunk)
-        > 1
+    if len(chunk) > 1 and any(
+        isinstance(one.context, ChunkedJob) and one.context.outcome is None for one in chunk
     ):
-        return "left several jobs of its chunk without an outcome"
+        return "left jobs of its chunk without an outcome"
     return None
