@@ -101,6 +101,12 @@ def test_a_version_adds_to_the_previous_one_and_each_addition_can_be_undone():
     older, newer = {"DEFAULTS": "0.4"}, {"DEFAULTS": "0.7"}
 
     assert changes(older, newer) == SINCE_0_7
+    assert {
+        key: one for key, one in changes(newer, older).items() if not isinstance(one, bool)
+    } == {
+        "DEFAULT_TIMEOUT": None,
+        "SHUTDOWN_TIMEOUT": timedelta(seconds=30),
+    }
     assert changes(older, newer | changes(newer, older)) == {}
 
 

@@ -61,7 +61,7 @@ def unresponsive_worker():
 
 def bulk_action():
     pending()
-    return operations.start_bulk_action("cancel", UnfinishedFilter())
+    return operations.start_bulk_action("cancel", UnfinishedFilter(all=True))
 
 
 def muted_error():
@@ -91,9 +91,9 @@ CHANGES = {
     "clone": lambda: ((factories.dead_job(job_name="pay", payload={}).id,), {}),
     "purge": lambda: ((dead(),), {}),
     "erase": lambda: ((customer(),), {}),
-    "cancel_matching": lambda: ((matching(pending, UnfinishedFilter()),), {}),
-    "redrive_matching": lambda: ((matching(dead, UnsuccessfulFilter()),), {}),
-    "start_bulk_action": lambda: (("cancel", matching(pending, UnfinishedFilter())), {}),
+    "cancel_matching": lambda: ((matching(pending, UnfinishedFilter(all=True)),), {}),
+    "redrive_matching": lambda: ((matching(dead, UnsuccessfulFilter(all=True)),), {}),
+    "start_bulk_action": lambda: (("cancel", matching(pending, UnfinishedFilter(all=True))), {}),
     "stop_bulk_action": lambda: ((bulk_action(),), {}),
     "pause": lambda: (("email",), {}),
     "resume": lambda: ((paused_queue(),), {}),
@@ -101,7 +101,10 @@ CHANGES = {
     "pause_job": lambda: (("pay",), {}),
     "resume_job": lambda: ((operations.pause_job("pay") and "pay",), {}),
     "move": lambda: ((pending(),), {"queue": "other"}),
-    "move_matching": lambda: ((matching(pending, UnfinishedFilter()),), {"queue": "other"}),
+    "move_matching": lambda: (
+        (matching(pending, UnfinishedFilter(all=True)),),
+        {"queue": "other"},
+    ),
     "set_target": lambda: (("email", HOUR), {}),
     "change_limit": lambda: ((factories.LimitFactory().name,), {"concurrency": 3}),
     "open_breaker": lambda: ((factories.BreakerFactory().name,), {}),
@@ -212,7 +215,7 @@ def test_jobs_are_counted_and_previewed():
 def test_a_bulk_action_reschedules_to_the_given_time():
     job, at = factories.pending_job(), factories.server_now() + HOUR
 
-    work_on(operations.start_bulk_action("reschedule", UnfinishedFilter(), at=at))
+    work_on(operations.start_bulk_action("reschedule", UnfinishedFilter(all=True), at=at))
 
     assert ActiveJob.objects.get(pk=job.pk).scheduled_at == at
 
@@ -228,7 +231,7 @@ def test_a_bulk_action_reschedules_to_the_given_time():
 )
 def test_an_invalid_bulk_action_is_rejected(action, at, named):
     with pytest.raises(OperationError, match=named):
-        operations.start_bulk_action(action, UnfinishedFilter(), at=at)
+        operations.start_bulk_action(action, UnfinishedFilter(all=True), at=at)
 
 
 def test_a_limit_can_be_closed_before_any_worker_has_started_and_then_restored(paying):
@@ -310,7 +313,7 @@ def test_two_different_values_for_concurrency_are_rejected(declare):
 
 
 def bulk_cancel(pace):
-    operations.start_bulk_action("cancel", UnfinishedFilter(), pace=pace)
+    operations.start_bulk_action("cancel", UnfinishedFilter(all=True), pace=pace)
 
 
 @pytest.mark.parametrize(

@@ -71,6 +71,7 @@ def test_a_decorator_above_job(declare, monkeypatch, source, count):
         ("PG_JOBS", 4, {}, 0),
     ],
 )
+@pytest.mark.usefixtures("original_settings")
 def test_a_setting_outside_pgjobs(settings, name, value, used, count):
     settings.PGJOBS = used
     setattr(settings, name, value)

@@ -110,7 +110,7 @@ def redrive(connection):
 @event("it was redriven (retried manually)", TRANSACTION)
 def redrive_matching(connection):
     factories.dead_job()
-    operations.redrive_matching(None, UnsuccessfulFilter())
+    operations.redrive_matching(None, UnsuccessfulFilter(all=True))
 
 
 @event("its schedule was run manually", TRANSACTION)

@@ -46,4 +46,4 @@ def test_the_default_timeout_counts_from_the_latest_progress(processes):
 def test_progress_extends_nothing_without_the_setting(processes):
     job = jobs.in_thread.enqueue(sign="progress")
 
-    assert run_all(processes) == {job.id: True}
+    assert run_all(processes, PROGRESS_EXTENDS_TIMEOUT=False) == {job.id: True}

@@ -370,7 +370,7 @@ def test_no_action_reaches_jobs_that_the_project_hides(admin_client, monkeypatch
     usual = page.get_queryset
     monkeypatch.setattr(page, "get_queryset", lambda one: usual(one).exclude(queue_name="payroll"))
 
-    rejected = admin_client.post(url("completedjob", "purge"), {"reason": "Test."})
+    rejected = admin_client.post(url("completedjob", "purge") + "?all=1", {"reason": "Test."})
     confirm(admin_client, url("completedjob", "purge"), {"id": [shown.pk, hidden.pk]})
 
     assert "hidden" in rejected.context["problem"]

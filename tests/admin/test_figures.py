@@ -145,7 +145,8 @@ def test_pages_and_actions_work_without_time_zones(connection, admin_client, set
     for name, path in pages.items():
         assert admin_client.get(path).status_code == 200, name
     for action in ("reschedule", "cancel", "redrive", "purge", "pause"):
-        assert admin_client.post(pages[f"confirm {action}"], answers).status_code == 302, action
+        path = pages[f"confirm {action}"] + ("&all=1" if action == "purge" else "")
+        assert admin_client.post(path, answers).status_code == 302, action
     for command in ("pgjobs_list", "pgjobs_stats"):
         call_command(command)
 

@@ -195,7 +195,10 @@ def test_a_webhook_shows_its_type_and_host(operator, size):
         (None, factories.dead_job, "LOGGING"),
     ],
 )
-def test_a_job_without_a_log_names_the_setting(operator, viewer, own, create, expected):
+def test_a_job_without_a_log_names_the_setting(
+    operator, viewer, settings, *, own, create, expected
+):
+    settings.PGJOBS = {"KEEP_LOGS": "failed"}
     registry.add(JobDefinition(name="tests.quiet", function=noop, keep_logs=own))
     path = url("completedjob", "change", create(job_name="tests.quiet").pk)
     logged = url("completedjob", "change", factories.completed_job(log="Sent.").pk)

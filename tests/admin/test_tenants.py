@@ -135,10 +135,10 @@ def test_actions_skip_jobs_of_others(limited):
 
     reschedule(limited, unfinished)
     operations.cancel(limited, unfinished)
-    operations.cancel_matching(limited, UnfinishedFilter())
+    operations.cancel_matching(limited, UnfinishedFilter(all=True))
     operations.cancel_matching(limited, UnfinishedFilter(tenant=OTHER))
     operations.redrive(limited, finished)
-    operations.redrive_matching(limited, UnsuccessfulFilter())
+    operations.redrive_matching(limited, UnsuccessfulFilter(all=True))
 
     assert others() == before
     assert operations.count_matching(limited, UnsuccessfulFilter()) == 0

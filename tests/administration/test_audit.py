@@ -39,8 +39,8 @@ from django_pgjobs.store.administer import Cause
 from tests import factories
 from tests.app.jobs import noop
 
-ANY = UnfinishedFilter()
-DEAD = UnsuccessfulFilter()
+ANY = UnfinishedFilter(all=True)
+DEAD = UnsuccessfulFilter(all=True)
 
 
 @pytest.fixture

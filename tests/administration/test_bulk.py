@@ -54,8 +54,8 @@ def ids(jobs):
         ({"tenant": 3}, {"tenant_id": 3}, {"tenant_id": 0}),
         ({"tenant": 0}, {"tenant_id": 0}, {"tenant_id": 3}),
         ({"fingerprint": "f"}, {"fingerprint": "f"}, {"fingerprint": None}),
-        ({"status": "cancelled"}, {"status": "cancelled"}, {}),
-        ({}, {}, {"status": "cancelled"}),
+        ({"status": "cancelled", "all": True}, {"status": "cancelled"}, {}),
+        ({"all": True}, {}, {"status": "cancelled"}),
     ],
     ids=str,
 )
@@ -92,7 +92,7 @@ def test_conflicts_are_reported_and_do_not_stop_the_redrive(small_parts):
     factories.pending_job(idempotency_key="k")
     jobs = [factories.dead_job(idempotency_key=key) for key in ("a", "k", "b", "c")]
 
-    done = redrive()
+    done = redrive(all=True)
 
     assert done.conflicting == [jobs[1].id]
     assert done.redriven == [jobs[0].id, jobs[2].id, jobs[3].id]
@@ -101,7 +101,7 @@ def test_conflicts_are_reported_and_do_not_stop_the_redrive(small_parts):
 def test_attempts_are_reset_and_lineage_is_kept():
     job = factories.dead_job(generation=4)
 
-    redrive()
+    redrive(all=True)
 
     back = ActiveJob.objects.get()
     assert (back.attempt, back.claims, back.generation) == (0, job.claims, 5)
@@ -112,7 +112,7 @@ def test_a_job_that_dies_again_is_not_redriven_twice(small_parts, tables, connec
     factories.dead_job()
     factories.dead_job()
     raw = connect()
-    parts = operations.iter_redrives(None, UnsuccessfulFilter())
+    parts = operations.iter_redrives(None, UnsuccessfulFilter(all=True))
     next(parts)
 
     for job in claim_jobs(raw, limit=1).jobs:
@@ -126,7 +126,7 @@ def test_jobs_that_die_after_the_start_are_not_redriven(monkeypatch):
     monkeypatch.setattr(operations.selection, "BATCH", 1)
     first = factories.dead_job()
     factories.dead_job()
-    parts = operations.iter_redrives(None, UnsuccessfulFilter())
+    parts = operations.iter_redrives(None, UnsuccessfulFilter(all=True))
 
     done = [next(parts)]
     later = factories.dead_job()
@@ -142,7 +142,7 @@ def test_a_redrive_wakes_an_idle_worker(tables, connect):
     factories.dead_job()
     awake.forget()
 
-    redrive()
+    redrive(all=True)
 
     assert [n.channel for n in listener.notifies(timeout=5, stop_after=1)] == ["channel_a"]
 
@@ -182,7 +182,7 @@ def test_only_matching_jobs_are_cancelled(small_parts, wanted, fields, others):
 def test_running_jobs_that_match_are_asked_to_stop():
     waiting, running = factories.scheduled_job(), factories.running_job()
 
-    done = cancel()
+    done = cancel(all=True)
 
     assert (done.cancelled, done.requested) == ([waiting.id], [running.id])
 
@@ -197,7 +197,7 @@ def test_the_time_filters_of_a_cancellation_use_the_enqueue_time():
 
 def test_jobs_enqueued_after_the_start_are_not_cancelled(small_parts):
     jobs = factories.pending_jobs(4)
-    parts = operations.iter_cancellations(None, UnfinishedFilter())
+    parts = operations.iter_cancellations(None, UnfinishedFilter(all=True))
 
     done = [next(parts)]
     later = factories.pending_job()
@@ -210,8 +210,8 @@ def test_matching_operations_run_without_being_iterated(small_parts):
     factories.pending_jobs(5)
     dead = [factories.dead_job() for _ in range(5)]
 
-    operations.cancel_matching(None, UnfinishedFilter())
-    operations.redrive_matching(None, UnsuccessfulFilter())
+    operations.cancel_matching(None, UnfinishedFilter(all=True))
+    operations.redrive_matching(None, UnsuccessfulFilter(all=True))
 
     assert ids(ActiveJob.objects.order_by("id")) == ids(dead)
 

@@ -160,7 +160,7 @@ def test_groups_batches_and_dependencies_still_hold():
     enqueue_batch([echo.using(after=child).prepare(4)], on_success=echo.prepare(5))
 
     operations.move([tail, child], queue="b", job=collect)
-    done = operations.move_matching(operations.UnfinishedFilter(), queue="c", job=collect)
+    done = operations.move_matching(operations.UnfinishedFilter(all=True), queue="c", job=collect)
 
     assert len(done.moved) == 5
     assert [run.result["value"] for run in run_jobs()] == [1, 2, 3, 4, 5]

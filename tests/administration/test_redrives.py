@@ -124,7 +124,7 @@ class TestUniqueFor:
         self, worker, monthly
     ):
         first, second = (dead(worker, monthly, employee=1) for _ in range(2))
-        parts = iter_redrives(None, operations.UnsuccessfulFilter(), batch_size=1)
+        parts = iter_redrives(None, operations.UnsuccessfulFilter(all=True), batch_size=1)
 
         assert next(parts).redriven == [first.id]
         worker.drain()

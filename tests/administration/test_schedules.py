@@ -157,10 +157,13 @@ class TestPut:
         assert (tokyo.name, tokyo.tenant_id, tokyo.timezone) == ("sum", 1, "Asia/Tokyo")
         assert (tokyo.job_name, tokyo.payload, tokyo.owner) == ("tests.add", {"left": 1}, "")
 
-    def test_the_job_can_be_given_by_name(self):
+    @pytest.mark.parametrize(("is_declared", "queue"), [(False, "mail"), (True, "")])
+    def test_the_job_can_be_given_by_name(self, settings, is_declared, queue):
+        settings.PGJOBS = {"SQL_DECLARED_OPTIONS": is_declared}
+
         row = put_schedule(None, send.name, name="s", cron="@daily", arguments={"address": "a"})
 
-        assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, "mail")
+        assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, queue)
         with pytest.raises(UnknownJob):
             put_schedule(None, "tests.sendd", name="s", cron="@daily")
 

@@ -14,7 +14,7 @@ from celery.exceptions import Reject
 from django.db import connections, transaction
 from django.utils.module_loading import import_string
 
-from django_pgjobs import JobContext, enqueue_many
+from django_pgjobs import JobContext, enqueue_many, get_job
 from django_pgjobs.celery import consumer, send
 from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
@@ -103,7 +103,7 @@ def lane(broker, processes, settings, tmp_path, monkeypatch):  # noqa: F811
 
 
 def results(**conditions):
-    return sorted(CompletedJob.objects.filter(**conditions).values_list("result", flat=True))
+    return sorted(get_job(row.id).result for row in CompletedJob.objects.filter(**conditions))
 
 
 @with_redis

@@ -334,7 +334,9 @@ def test_the_command_says_what_cannot_be_read(connection, capsys):
     assert 'relation "job_workers" does not exist' in problem
 
 
-def test_the_command_exits_0_when_healthy(running, capsys):
+def test_the_command_exits_0_when_healthy(running, capsys, settings):
+    settings.PGJOBS = {"HEALTH_ALWAYS_EXITS": True}
+
     with pytest.raises(SystemExit) as ended:
         call_command("pgjobs_health")
 

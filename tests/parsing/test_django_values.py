@@ -117,7 +117,7 @@ def test_operations_take_their_values(five):
 def test_a_rate_can_be_a_decimal():
     dead = make_job(noop, "dead")
 
-    done = operations.redrive_matching(UnsuccessfulFilter(), rate=Decimal(400))
+    done = operations.redrive_matching(UnsuccessfulFilter(all=True), rate=Decimal(400))
 
     assert done.redriven == [dead.pk]
 
@@ -153,7 +153,7 @@ def test_tags_and_batch_names_can_be_lazy():
         lambda **why: operations.send_message(noop.enqueue(), "go", **why),
         lambda **why: operations.redrive(make_job(noop, "dead"), **why),
         lambda **why: operations.erase(person_with_a_job(), **why),
-        lambda **why: operations.start_bulk_action("cancel", UnfinishedFilter(), **why),
+        lambda **why: operations.start_bulk_action("cancel", UnfinishedFilter(all=True), **why),
     ],
     ids=["pause", "pause_job", "purge", "move", "reschedule", "send", "redrive", "erase", "bulk"],
 )

@@ -134,7 +134,8 @@ def test_a_job_gets_its_declared_options(opted_in, way):
 
 
 @pytest.mark.parametrize("way", ARRIVALS)
-def test_a_job_runs_once_without_the_setting(way):
+def test_a_job_runs_once_without_the_setting(way, settings):
+    settings.PGJOBS = {"SQL_DECLARED_OPTIONS": False}
     declare_pay()
     migrate()
 

@@ -32,6 +32,8 @@ from django_pgjobs.observability.errors import error_groups
 from django_pgjobs.testing import run_jobs
 from tests import factories
 
+pytestmark = pytest.mark.usefixtures("original_settings")
+
 SECOND = timedelta(seconds=1)
 
 

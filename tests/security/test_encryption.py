@@ -14,10 +14,11 @@ from django.core.management import CommandError, call_command
 from django.db import connection
 from django.urls import reverse
 
-from django_pgjobs import Breaker, ChunkedJob, enqueue_many
+from django_pgjobs import Breaker, ChunkedJob, enqueue_many, get_job
 from django_pgjobs.administration.operations import cancel, redrive
 from django_pgjobs.administration.privacy.reencryption import reencrypt
 from django_pgjobs.administration.schedules import put_schedule, run_schedule
+from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
@@ -149,7 +150,7 @@ def test_a_chunk_without_the_key_is_requeued(declare, keys):
 
     (job,) = ActiveJob.objects.all()
     assert (job.status, job.attempt, job.payload["amount"]) == ("retryable", 0, 1)
-    assert CompletedJob.objects.get().result == 1
+    assert get_job(CompletedJob.objects.get().id).result == 1
 
 
 def test_an_argument_that_is_copied_into_another_job_is_rejected():
@@ -179,7 +180,8 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     call_command("pgjobs_encrypt", "--json")
 
     people, programs = capsys.readouterr().out.split("{")
-    assert people.splitlines()[-1] == "re-encrypted: 3"
+    # Three payloads, and the result if it is encrypted.
+    assert people.splitlines()[-1] == f"re-encrypted: {3 + get_settings().encrypt_results}"
     assert json.loads("{" + programs) == {
         "changed": 0,
         "unreadable": 0,

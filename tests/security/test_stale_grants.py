@@ -79,6 +79,7 @@ def test_each_kind_of_gap_is_found_and_nothing_else(site):
             assert text.endswith(" on pgjobs_steps.")
 
 
+@pytest.mark.usefixtures("original_settings")
 def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE ALL ON pgjobs_output FROM {site.role('worker')}; {UNPROTECT}")
@@ -97,6 +98,7 @@ def test_the_doctor_maintenance_and_workers_name_the_remedy(site):
         assert any("without --maintain" in line for line in others) == ("--maintain" in command)
 
 
+@pytest.mark.usefixtures("original_settings")
 def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
     with site.connect("owner") as owner:
         owner.execute(f"REVOKE ALL ON pgjobs_declarations FROM {site.role('worker')}")

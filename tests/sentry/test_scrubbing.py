@@ -68,7 +68,9 @@ def test_only_schedules_that_sentry_can_express_create_a_monitor(options, value)
         ({"timeout": "36500d"}, 32_000, 7 * 24 * 60),
     ],
 )
-def test_a_monitor_allows_for_all_attempts(options, attempts, minutes):
+def test_a_monitor_allows_for_all_attempts(options, attempts, minutes, settings):
+    settings.PGJOBS = {"BACKOFF_CAP": "10m"}
+
     def export():
         pass
 

@@ -19,7 +19,7 @@ def hand_on(context: JobContext, tenant: int) -> None:
 
 @job
 def call_home() -> None:
-    where.enqueue()
+    where.using(tenant=0).enqueue()
 
 
 @job(max_attempts=1)

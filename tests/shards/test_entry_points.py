@@ -22,7 +22,7 @@ from .conftest import ABROAD, down
 from .jobs import where
 
 ADMIN = "/admin/django_pgjobs/"
-ANY = ops.UnfinishedFilter()
+ANY = ops.UnfinishedFilter(all=True)
 
 
 class Action(NamedTuple):
@@ -48,26 +48,26 @@ def button(path, action, key):
 
 ACTIONS = {
     "cancel": Action(
-        call(ops.start_bulk_action, "cancel", ANY), form("activejob/cancel/?"), "cancel --all"
+        call(ops.start_bulk_action, "cancel", ANY), form("activejob/cancel/?all=1"), "cancel --all"
     ),
     "purge": Action(
         call(ops.start_bulk_action, "purge", ANY),
-        form("activejob/purge/?"),
+        form("activejob/purge/?all=1"),
         "purge --all --no-input",
     ),
     "reschedule": Action(
         call(ops.start_bulk_action, "reschedule", ANY),
-        form("activejob/reschedule/?"),
+        form("activejob/reschedule/?all=1"),
         "reschedule --all",
     ),
     "move": Action(
         call(ops.start_bulk_action, "move", ANY, queue="new"),
-        form("activejob/move/?", to_queue="new"),
+        form("activejob/move/?all=1", to_queue="new"),
         "move --all --to-queue new",
     ),
     "redrive": Action(
-        call(ops.redrive_matching, ops.UnsuccessfulFilter()),
-        form("completedjob/redrive/?status=dead", pace="all"),
+        call(ops.redrive_matching, ops.UnsuccessfulFilter(all=True)),
+        form("completedjob/redrive/?status=dead&all=1", pace="all"),
         "redrive --all",
     ),
     "enqueue": Action(

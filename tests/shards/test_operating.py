@@ -73,7 +73,7 @@ def test_an_action_by_ids_is_performed_and_logged_on_the_shard_of_each_job(ids):
 
 def test_an_action_by_filter_continues_past_a_shard_that_is_down(ids):
     with down("home"), pytest.raises(ShardUnavailable, match="'home'"):
-        cancel_matching(None, UnfinishedFilter())
+        cancel_matching(None, UnfinishedFilter(all=True))
 
     assert statuses(ids) == ["pending", "cancelled"]
 
@@ -290,7 +290,7 @@ class TestAdmin:
         assert [str(job_id) in text for job_id in ids] == [False, True]
 
     def test_a_bulk_action_counts_and_changes_the_jobs_of_all_shards(self, admin_client, ids):
-        address = f"{ADMIN}activejob/cancel/?shard=eu"
+        address = f"{ADMIN}activejob/cancel/?shard=eu&all=1"
 
         question = admin_client.get(address).text
         admin_client.post(address, {"reason": "Sent twice."})

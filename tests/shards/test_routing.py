@@ -141,7 +141,7 @@ def test_a_bulk_insert_that_one_shard_rejects_is_written_to_none():
 
 def test_a_batch_cannot_span_shards():
     with pytest.raises(EnqueueError, match=r"eu.*home"):
-        enqueue_batch([abroad.prepare()], on_success=gather.prepare())
+        enqueue_batch([abroad.prepare()], on_success=gather.using(tenant=AT_HOME).prepare())
 
 
 @pytest.mark.slow

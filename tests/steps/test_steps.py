@@ -166,7 +166,11 @@ def test_every_attempt_gets_the_same_result(declare):
     assert list(map(repr, seen)) == [repr(value)] * 4
 
 
-def test_a_step_takes_one_statement(declare):
+@pytest.mark.parametrize(("full_replace", "per_step"), [(False, 1), (True, 2)])
+def test_a_step_takes_one_statement_and_one_for_full_replace(
+    declare, settings, full_replace, per_step
+):
+    settings.PGJOBS = {"FULL_REPLACE": full_replace}
     statements = []
 
     def note(execute, sql, *args):
@@ -182,7 +186,7 @@ def test_a_step_takes_one_statement(declare):
     handler.enqueue()
     run_jobs()
 
-    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 2
+    assert len([sql for sql in statements if "SAVEPOINT" not in sql]) == 2 * per_step
 
 
 @pytest.mark.parametrize("step", ["open", "decision", "pay"])

@@ -114,7 +114,9 @@ class TestLockDueSchedules:
 
         plan = explain(raw, "schedules/lock_due_schedules", {"limit": 100})
 
-        assert [node for node in nodes(plan) if node["Node Type"] == "Seq Scan"] == []
+        # The planner scans jobs_active if it knows that the table is empty.
+        scanned = {one["Relation Name"] for one in nodes(plan) if one["Node Type"] == "Seq Scan"}
+        assert scanned <= {"jobs_active"}
         used = {node["Index Name"] for node in nodes(plan) if "Index Name" in node}
         assert {"cron_schedules_due", "cron_schedules_queued"} <= used
 

@@ -169,7 +169,8 @@ def test_an_unknown_job_is_an_error():
         assert_enqueued(timezone.now)
 
 
-def test_a_job_whose_code_is_gone_is_listed():
+def test_a_job_whose_code_is_gone_is_listed(settings):
+    settings.PGJOBS = {"DEFAULT_MAX_ATTEMPTS": 3}
     factories.pending_job(job_name="old.job", payload={"order_id": 1})
 
     assert message(noop).endswith("\n  old.job.using(queue='default').enqueue(order_id=1)")

@@ -646,14 +646,17 @@ def test_a_rate_limit_stays_closed_for_its_whole_period(declare, by):
     assert len(run_jobs()) == 1
 
 
-def test_a_handler_may_cancel_its_own_job(declare):
+@pytest.mark.parametrize(("is_exact", "status"), [(False, "cancelled"), (True, "completed")])
+def test_a_handler_may_cancel_its_own_job(declare, settings, is_exact, status):
+    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact}
+
     @declare
     def cancel_itself(context: JobContext) -> None:
         operations.cancel(None, [context.id])
 
     cancel_itself.enqueue()
 
-    assert outcomes(run_jobs()) == [("completed", "cancelled")]
+    assert outcomes(run_jobs()) == [("completed", status)]
 
 
 def test_a_job_that_is_gone_when_its_handler_ends_is_an_error(declare):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from django_pgjobs.conf import get_settings
+from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.run.execution import Execution
 
 
@@ -12,3 +14,10 @@ def run_attempt(attempt, registry, watch, **options):
     options.setdefault("grace", timedelta(seconds=10))
     Execution(registry=registry, watch=watch, **options).run(attempt)
     return attempt.outcome
+
+
+def success_of(job_id, fence_token, result):
+    """Return the outcome of a handler that has done all of its work."""
+    return Success(
+        job_id, fence_token, result, overrides_cancellation=get_settings().exact_outcomes
+    )

@@ -25,12 +25,12 @@ from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.loop import LoopPool
 from django_pgjobs.worker.run.execution import AsyncExecution
 from tests.fix_workers import wait_until
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
+from tests.worker.running import success_of
 
 #: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
@@ -157,7 +157,7 @@ def test_hundreds_run_at_the_same_time(make_loop):
 
     outcomes = loop.run(crowd_of(500), 500)
 
-    assert outcomes == [Success(number, number + 100, None) for number in range(1, 501)]
+    assert outcomes == [success_of(number, number + 100, None) for number in range(1, 501)]
 
 
 @pytest.mark.slow
@@ -195,7 +195,7 @@ def test_results_and_errors_are_those_of_threads(loop):
 
     success, failure, retry, cancel = loop.run(handler, 4)
 
-    assert success == Success(1, 101, '{"total":3}')
+    assert success == success_of(1, 101, '{"total":3}')
     assert (failure.outcome, failure.error_message) == (Outcome.FAILED, "no such order")
     assert "in handler" in failure.traceback
     assert (retry.outcome, retry.delay) == (Outcome.FAILED, timedelta(minutes=1))
@@ -392,7 +392,7 @@ def test_a_handler_cannot_end_the_loop(loop, error):
     failure, success = loop.run(handler, 2)
 
     assert failure.outcome == Outcome.FAILED
-    assert success == Success(2, 102, None)
+    assert success == success_of(2, 102, None)
     assert loop.stuck.empty()
 
 
@@ -411,7 +411,7 @@ def test_a_result_that_cannot_be_kept_does_not_undo_the_success(loop):
     async def handler():
         return NoText()
 
-    assert loop.run(handler) == [Success(1, 101, encode_unkept("9"))]
+    assert loop.run(handler) == [success_of(1, 101, encode_unkept("9"))]
 
 
 @pytest.mark.parametrize("error", [RuntimeError, SystemExit, KeyboardInterrupt])
@@ -434,7 +434,7 @@ def test_a_receiver_that_raises_does_no_harm(loop, signal, error, is_async):
     finally:
         signal.disconnect(chosen)
 
-    assert outcomes == [Success(1, 101, '"done"')]
+    assert outcomes == [success_of(1, 101, '"done"')]
 
 
 @pytest.mark.parametrize("error", [RuntimeError, SystemExit])
@@ -445,7 +445,7 @@ def test_a_log_that_raises_does_no_harm(loop, error):
     with hostile_log(error):
         outcomes = loop.run(handler)
 
-    assert outcomes == [Success(1, 101, '"done"')]
+    assert outcomes == [success_of(1, 101, '"done"')]
 
 
 def test_a_subtask_cannot_end_the_loop(loop, caplog):

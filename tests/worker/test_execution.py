@@ -27,7 +27,7 @@ from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run import connection_cleanup
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
-from tests.worker.running import run_attempt
+from tests.worker.running import run_attempt, success_of
 
 #: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
@@ -77,7 +77,7 @@ def raises(error):
 
 
 def test_what_a_handler_returns_is_its_result(run):
-    assert run(lambda_free_return) == Success(7, 99, '{"total":3}')
+    assert run(lambda_free_return) == success_of(7, 99, '{"total":3}')
 
 
 def lambda_free_return():
@@ -88,7 +88,7 @@ def test_no_result_is_none(run):
     def handler():
         pass
 
-    assert run(handler) == Success(7, 99, None)
+    assert run(handler) == success_of(7, 99, None)
 
 
 def test_arguments_come_as_they_were_enqueued(run):
@@ -107,7 +107,7 @@ def test_a_coroutine_is_awaited(run):
     async def handler(number):
         return number + 1
 
-    assert run(handler, '{"number":1}') == Success(7, 99, "2")
+    assert run(handler, '{"number":1}') == success_of(7, 99, "2")
 
 
 def test_a_coroutine_behind_a_plain_decorator_is_awaited(run):
@@ -117,14 +117,14 @@ def test_a_coroutine_behind_a_plain_decorator_is_awaited(run):
     def handler():
         return work()
 
-    assert run(handler) == Success(7, 99, "5")
+    assert run(handler) == success_of(7, 99, "5")
 
 
 def test_the_context_comes_first(run):
     def handler(context, number):
         return [context.id, number]
 
-    assert run(handler, '{"number":1}') == Success(7, 99, "[7,1]")
+    assert run(handler, '{"number":1}') == success_of(7, 99, "[7,1]")
 
 
 def test_an_exception_fails_the_attempt_and_is_kept(run):
@@ -196,6 +196,7 @@ def test_a_handler_knows_how_much_time_it_has_left(run):
     assert 0 < float(outcome.result) <= 60
 
 
+@pytest.mark.usefixtures("original_settings")
 def test_without_a_timeout_there_is_no_time_left(run):
     def handler(context):
         return [context.time_left, context.is_cancelled, context.is_stopping]
@@ -364,7 +365,7 @@ def test_a_result_whose_methods_exit_does_not_undo_the_success(run):
     def handler():
         return NoText()
 
-    assert run(handler) == Success(7, 99, encode_unkept("9"))
+    assert run(handler) == success_of(7, 99, encode_unkept("9"))
 
 
 @pytest.mark.parametrize("kind", HOSTILE)

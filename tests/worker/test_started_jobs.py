@@ -19,8 +19,11 @@ from tests.store import calls
 SOON = timedelta(seconds=10)
 
 
-@pytest.mark.parametrize("job", [snooze, fail_once])
-def test_a_started_job_does_not_expire(db, job):
+@pytest.mark.parametrize(
+    ("job", "may_retry"), [(snooze, False), (snooze, True), (fail_once, True)]
+)
+def test_a_started_job_does_not_expire(db, settings, job, may_retry):
+    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": may_retry}
     job.using(expires=SOON).enqueue()
     run_jobs(raise_errors=False)
     advance("1h")

@@ -46,7 +46,10 @@ class Site:
         # Leases must outlast a stall of a busy machine, which would count as a crash.
         durations = {"LEASE_DURATION": 60}
         if kind == "pgjobs":
-            return self.processes.start("pgjobs_worker", "--maintain", durations=durations)
+            queues = ("--queues", "celery,pgjobs.celery")
+            return self.processes.start(
+                "pgjobs_worker", "--maintain", *queues, durations=durations
+            )
         command = ("--app", PROJECT, "worker", "--without-mingle", "--without-gossip")
         return self.processes.start(
             *command, "-n", f"{name}@shop", module="celery", durations=durations

@@ -52,6 +52,14 @@ def test_tasks_are_left_in_any_queue_and_jobs_are_not(declare):
 
 
 @pytest.mark.slow
+def test_with_the_setting_on_no_queue_is_left(settings):
+    settings.PGJOBS = {**settings.PGJOBS, "SERVE_CELERY_QUEUES": True}
+    factories.pending_job(queue_name="celery")
+
+    assert queues_left_by_worker() == set()
+
+
+@pytest.mark.slow
 def test_a_queue_that_a_job_shares_is_served_with_a_warning(declare, caplog):
     @declare(queue="celery")
     def plain(): ...
