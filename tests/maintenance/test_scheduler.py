@@ -397,6 +397,18 @@ def test_jitter_delays_the_job_and_not_the_tick(connection, at):
     assert set(records(connection)) == {("01:00", "slot")}
 
 
+def test_each_run_of_a_schedule_has_its_own_jitter(at):
+    hourly(jitter=10 * MINUTE)
+    delays = set()
+
+    for hour in (1, 2, 3):
+        at(hour * HOUR)
+        delays.add(ActiveJob.objects.latest("id").scheduled_at - MIDNIGHT - hour * HOUR)
+        ActiveJob.objects.all().delete()
+
+    assert len(delays) == 3
+
+
 def test_a_schedule_that_can_never_run_stops_no_other(at, caplog):
     bad = hourly(cron_expression="0 0 30 2 *", name="thirtieth of February")
     hourly()

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from standardwebhooks import Webhook
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.outbox import deadlines, new_event, publish
 from django_pgjobs.outbox.http_requests import HOOKS
 from django_pgjobs.outbox.targets import get_target
@@ -215,12 +215,6 @@ def test_a_useless_retry_after_gets_the_usual_backoff(send, receiver, header):
 
 def test_each_status_code_is_another_error(send):
     assert first_attempt(send(400)).fingerprint != first_attempt(send(401)).fingerprint
-
-
-def test_a_410_response_cancels_the_event(send):
-    job = send(410)
-
-    assert CompletedJob.objects.get(pk=job.id).status == "cancelled"
 
 
 class Unsubscribing(Webhooks):

@@ -121,6 +121,18 @@ class TestForAPeriod:
         assert later.created
         assert remind.enqueue(order=8).created
 
+    def test_each_tenant_has_its_own_period(self, db, remind):
+        first = remind.using(tenant=1).enqueue(order=7)
+        run_jobs()
+
+        assert remind.using(tenant=2).find(order=7) is None
+        second = remind.using(tenant=2).enqueue(order=7)
+        run_jobs()
+
+        assert second.created
+        assert remind.using(tenant=1).enqueue(order=7).id == first.id
+        assert remind.using(tenant=2).enqueue(order=7).id == second.id
+
     def test_a_job_that_takes_longer_holds_it_longer(self, db, remind):
         first = remind.enqueue(order=7)
         advance("2 hours")

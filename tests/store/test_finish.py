@@ -229,7 +229,6 @@ class TestEndAttempts:
         assert (row.error_class, row.error_message) == ("ValueError", "no")
         assert (row.traceback, row.fingerprint) == ("Traceback", "f")
 
-    @pytest.mark.slow
     def test_the_ceiling_of_the_backoff_doubles_up_to_the_cap(self):
         now = factories.server_now()
         delays = {attempt: [] for attempt in (1, 3, 12)}
