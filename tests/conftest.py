@@ -6,12 +6,16 @@ import gc
 import math
 import os
 from collections.abc import Generator
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
 pytest_plugins = [
-    f"{__package__}.{path.stem}" for path in sorted(Path(__file__).parent.glob("fix_*.py"))
+    f"{__package__}.{path.stem}"
+    for path in sorted(Path(__file__).parent.glob("fix_*.py"))
+    # `make test` doesn't install Playwright.
+    if path.stem != "fix_browser" or find_spec("playwright")
 ]
 
 #: They share the connections of one server.
@@ -19,12 +23,13 @@ MOST_WORKERS = 8
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
-def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
-    """Return two workers per core, because many tests mostly wait for processes."""
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
+    """Return two workers per core, or one for the light tests, which seldom wait."""
     cores = yield
     if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
         return cores
-    return min(2 * cores, MOST_WORKERS)
+    per_core = 1 if config.option.markexpr in {"quick", "light"} else 2
+    return min(per_core * cores, MOST_WORKERS)
 
 
 @pytest.hookimpl(trylast=True)

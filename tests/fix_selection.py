@@ -1,32 +1,80 @@
-"""Choose the tests of ``make test``, which takes minutes. ``make thorough`` runs all others."""
+"""Choose the tests of ``make test``. ``make thorough`` runs all others.
+
+``make test`` runs every case of the tests that guard against a lost, repeated or wrong job, and
+the main tests of each other feature.
+"""
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
+
+TESTS = Path(__file__).parent
+
+#: The code that declares, stores, runs, repairs and changes jobs.
+CORE = (
+    "test_*.py",
+    "adapters",
+    "administration",
+    "backend",
+    "definitions",
+    "mail",
+    "maintenance",
+    "parsing",
+    "producer",
+    "protocol/test_locked_rows.py",
+    "releases/test_frozen_migrations.py",
+    "schema",
+    "security",
+    "steps",
+    "store",
+    "worker",
+)
+
+FEATURES = (
+    "acceptance/test_pool_process.py",
+    "acceptance/test_until_empty_process.py",
+    "acceptance/test_worker_process.py",
+    "admin/test_direct_actions.py",
+    "admin/test_tenants.py",
+    "alerts",
+    "celery/transport/test_running.py",
+    "celery/transport/test_sending.py",
+    "management/test_enqueue.py",
+    "observability/test_health.py",
+    "outbox/test_publishing.py",
+    "output/test_writing.py",
+    "shards/test_routing.py",
+    "testing/test_assertions.py",
+)
+
+QUICK = {path for pattern in (*CORE, *FEATURES) for path in TESTS.glob(pattern)}
 
 #: A test with one of these is left out, unless it is marked as essential.
 COSTLY = {"slow", "process"}
 
 
+def is_listed(path: Path) -> bool:
+    return not QUICK.isdisjoint((path, *path.parents))
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Don't import the other tests for ``make test``, which doesn't install what they need."""
+    if config.option.markexpr == "quick" and collection_path.match("test_*.py"):
+        return not is_listed(collection_path) or None
+    return None
+
+
 # Before pytest evaluates -m.
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    """Mark the tests of ``make test`` as ``quick``.
-
-    With a database, that is the first case of each, and the cases that are marked as essential.
-    """
-    seen = set()
+    """Mark the cheap tests as ``light``, and those of ``make test`` as ``quick``."""
+    listed = set(filter(is_listed, {item.path for item in items}))
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}
         if "thorough" in marks or (marks & COSTLY and "essential" not in marks):
             continue
-        function = item.nodeid.partition("[")[0]
-        has_database = "django_db" in marks or "django_db_setup" in item.fixturenames
-        if not (has_database and function in seen) or _is_essential_case(item):
+        item.add_marker("light")
+        if item.path in listed:
             item.add_marker("quick")
-        seen.add(function)
-
-
-def _is_essential_case(item: pytest.Function) -> bool:
-    case = getattr(item, "callspec", None)
-    return case is not None and any(mark.name == "essential" for mark in case.marks)

@@ -28,6 +28,8 @@ jobs:
           - py311-lowest
           - py312-django60-pg15
           - py313-django61-pg18
+          - py312-core
+          - py313-core
           - py314-core
     runs-on: ubuntu-latest
     timeout-minutes: 60

@@ -199,7 +199,6 @@ def test_handlers_cannot_end_the_loop(processes, tmp_path):
     processes.check_invariants([waiting, job])
 
 
-@pytest.mark.essential
 def test_a_worker_that_drains_lets_its_handlers_finish(processes, tmp_path):
     gate = tmp_path / "gate"
     running = [gated_async.enqueue(gate=str(gate)).id for _ in range(2)]

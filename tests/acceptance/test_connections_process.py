@@ -89,7 +89,6 @@ def standby(allow_leader, limited, role):
     return worker
 
 
-@pytest.mark.essential
 def test_only_the_leader_holds_a_fourth_connection(standby, allow_leader, limited, role):
     allow_leader()
 

@@ -36,7 +36,6 @@ while ActiveJob.objects.exists():
 """
 
 
-@pytest.mark.essential
 def test_jobs_run_beside_requests_until_the_process_exits(processes):
     job = quick.enqueue()
 

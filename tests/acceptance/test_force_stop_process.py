@@ -67,7 +67,6 @@ def test_a_hung_job_shows_its_stack_and_is_stopped_in_every_pool(processes, star
     assert "job failed" not in worker.output()
 
 
-@pytest.mark.essential
 def test_a_force_stop_ends_queries_and_transactions(processes, start_worker):
     ids = [one.enqueue().id for one in [*jobs.LOCKING, jobs.lock_own_row, jobs.poll]]
     start_worker()

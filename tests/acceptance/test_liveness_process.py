@@ -84,7 +84,6 @@ def test_maintenance_that_hangs_fails_the_probe(processes, alive, gate):
     wait_until(lambda: probe(alive), "it lives again")
 
 
-@pytest.mark.essential
 def test_a_suspended_process_fails_the_probe(processes, alive):
     maintenance = processes.start("pgjobs_maintain", "--alive-file", str(alive))
     wait_until(alive.exists, "it lives")

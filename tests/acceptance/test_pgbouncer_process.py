@@ -142,7 +142,6 @@ def test_a_worker_follows_a_pooler_from_session_to_transaction_mode(
                 assert session_state(client) == {}
 
 
-@pytest.mark.essential
 def test_a_worker_listens_on_a_direct_connection(pooled_url, connection, tmp_path):
     """Its next poll would be in five minutes."""
     environment = {

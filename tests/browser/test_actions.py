@@ -101,7 +101,6 @@ def test_a_job_is_cloned_with_other_arguments(visitor):
     assert ActiveJob.objects.get().payload == {"number": 2}
 
 
-@pytest.mark.essential
 def test_a_queue_is_resumed_by_keyboard(visitor, pages):
     page = visitor.open(pages["overview"])
 

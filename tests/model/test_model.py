@@ -11,7 +11,6 @@ from tests.releases.catalog import RELEASES, extract
 SEED = 1
 
 
-@pytest.mark.essential
 @pytest.mark.process
 @pytest.mark.timeout(600)
 def test_a_few_games_agree_with_the_model():

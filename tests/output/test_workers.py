@@ -18,7 +18,6 @@ def _with_jobs(processes):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
 
 
-@pytest.mark.essential
 def test_text_arrives_while_the_job_runs_and_is_whole_when_it_ends(processes, tmp_path):
     handlers = (jobs.in_thread, jobs.in_loop, jobs.in_process, jobs.in_transaction, jobs.in_both)
     streams = [one.enqueue(str(tmp_path / "go")).follow_output(timeout=120) for one in handlers]

@@ -38,7 +38,7 @@ def say(context, text, *, fails=False):
         raise Broken
 
 
-@pytest.mark.parametrize("atomic", [False, pytest.param(True, marks=pytest.mark.essential)])
+@pytest.mark.parametrize("atomic", [False, True])
 def test_a_retry_starts_over(declare, atomic):
     @declare(atomic=atomic)
     def handler(context: JobContext):
@@ -182,7 +182,7 @@ def test_a_redrive_from_a_step_starts_over_there(declare):
     assert watch(job) == ["^a1b2c2"]
 
 
-@pytest.mark.parametrize("excess", [1, pytest.param(0, marks=pytest.mark.essential), MAX_OUTPUT])
+@pytest.mark.parametrize("excess", [1, 0, MAX_OUTPUT])
 def test_the_size_limit_covers_all_runs_of_a_workflow(declare, excess):
     @declare
     def handler(context: JobContext):

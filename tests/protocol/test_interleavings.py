@@ -26,7 +26,6 @@ def explorer(tables, conninfo):
     explorer.close()
 
 
-@pytest.mark.essential
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(
     "limit", [SCHEDULES, pytest.param(15, marks=pytest.mark.thorough)], ids=["default", "more"]

@@ -28,7 +28,6 @@ def expect_none(facts, advice):
         pytest.fail("\n".join([advice, *sorted(facts)]), pytrace=False)
 
 
-@pytest.mark.essential
 @pytest.mark.process
 def test_everything_in_the_snapshot_still_holds(today):
     expect_none(

@@ -31,7 +31,7 @@ def block_jobs(connection, job, *, token=None, worker=factories.WORKER):
 
 @pytest.mark.parametrize(
     "ask",
-    [gates.admit_by_limits, pytest.param(gates.admit_by_groups, marks=pytest.mark.essential)],
+    [gates.admit_by_limits, gates.admit_by_groups],
 )
 def test_a_stale_token_admits_no_job(connection, ask):
     job = factories.running_job()

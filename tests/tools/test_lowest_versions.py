@@ -17,7 +17,7 @@ def test_every_lower_bound_is_tested():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     declared = list(project["dependencies"])
     for extra, requirements in project["optional-dependencies"].items():
-        declared += [] if extra in {"demo", "dev", "docs"} else requirements
+        declared += [] if extra in {"demo", "test", "dev", "docs"} else requirements
     bounds = {
         requirement.name: Version(one.version)
         for requirement in map(Requirement, declared)

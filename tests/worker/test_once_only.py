@@ -71,7 +71,7 @@ def test_a_job_that_always_crashes_before_its_start_ends_up_dead(connection):
     assert job.status == "dead"
 
 
-@pytest.mark.parametrize("is_reaped", [True, pytest.param(False, marks=pytest.mark.essential)])
+@pytest.mark.parametrize("is_reaped", [True, False])
 def test_a_job_does_not_start_after_its_lease_is_lost(connection, is_reaped):
     noop.using(max_attempts=1).enqueue()
     attempt = claim(connection)
