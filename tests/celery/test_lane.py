@@ -20,6 +20,7 @@ from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.context import running_job
+from django_pgjobs.definitions.attempts.sealing import show_log
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery
@@ -236,7 +237,7 @@ def test_a_job_that_fails_in_celery_is_retried_in_postgresql(lane, processes):
     assert results(tenant_id=7, meta__tags=["vip"]) == ["kill", "raise"]
     failure = JobAttempt.objects.get(outcome="failed")
     assert "Not here." in failure.traceback
-    assert "About to fail." in failure.log
+    assert "About to fail." in show_log(failure.job_id, failure.log)
     assert CompletedJob.objects.get(pk=failure.job_id).attempt == 2
 
 

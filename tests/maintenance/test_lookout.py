@@ -52,6 +52,8 @@ def lose_connection(ticks):
 
 
 def test_work_that_only_waits_costs_one_statement_per_tick(ticks):
+    # The inspector looks closer at a DEFAULT partition that has pages, even with only dead rows.
+    sql("TRUNCATE jobs_completed, job_attempts")
     idle_worker()
     later_schedule()
     paused_name()
