@@ -13,7 +13,7 @@ from random import Random
 from urllib.parse import quote
 
 import pytest
-from django.core.management import CommandError
+from django.core.management import CommandError, call_command
 
 from django_pgjobs import JobContext, get_job
 from django_pgjobs.administration.access.audit import record
@@ -119,7 +119,8 @@ def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, mo
     random, owners = Random(seed), {}
     settings.PGJOBS = settings.PGJOBS | (ENCRYPTED if seed % 2 else {})
     local, number = random.choice(["ann", "jd81", "zoë"]), random.randrange(100_000, 999_999)
-    names = random.sample(["Jane Doe", "Nora O'Neil", "Zoë Li", "Tom Null", "Li, Wei"], 4)
+    name, other = random.sample(["Ann Doe", "Nora O'Neil", "Zoë Li", "Tom Null", "Li, Wei"], 2)
+    names = random.sample([name, f"Mary-{name}", f"{name}son", other], 4)
     addresses = [f"{start}{local}@example.com" for start in ("", "jo", "mary.")]
     addresses.append(f"{local}@example.com.au")
     numbers = [number, number * 10, number + 1_000_000, number * 100 + 7]
@@ -180,6 +181,30 @@ def test_a_longer_address_is_reported_and_a_part_of_one_still_matches():
 
     assert erase(Person(text=ANN)).uncertain == [f"job {job.id}"]
     assert erase(Person(text="@example.com")).jobs == 1
+
+
+def test_a_longer_name_is_left_and_reported_even_by_a_dry_run(capsys):
+    for value in ("Dear Ann Lee,", "invoice_Ann Lee.pdf", "To\nann lee", "?q=%22Ann Lee"):
+        echo.enqueue(value)
+        record(None, "pause queue", details={"note": value})
+    others = []
+    for value in ("Joann Lee", "Mary-Ann Lee", "Ann Leeson"):
+        others.append(echo.enqueue(value).id)
+        record(None, "pause queue", details={"note": value})
+
+    call_command("pgjobs_erase", text="Ann Lee", dry_run=True)
+    done = erase(Person(text="Ann Lee"))
+
+    assert f"job {others[0]}" in capsys.readouterr().err
+    assert (done.jobs, done.entries) == (4, 4)
+    assert done.uncertain == [f"job {one}" for one in others]
+
+
+def test_the_key_of_a_doubtful_job_can_be_looked_up():
+    job = echo.using(idempotency_key=f"win-back-{ANN}").enqueue()
+
+    assert erase(Person(text=ANN)).uncertain == [f"job {job.id}"]
+    assert answer("pgjobs_show", str(job.id))["idempotency_key"] == f"win-back-{ANN}"
 
 
 def test_an_address_is_found_in_a_key_and_in_a_file_name():

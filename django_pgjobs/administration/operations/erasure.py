@@ -48,8 +48,8 @@ class Person:
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
             date, time or email address matches in any ordinary spelling. The top level of an
             outbox event's data counts as arguments too, and so do those of a Celery task.
-        text: case-insensitive text in any value of a job. An email address or a number doesn't
-            match inside a longer one, and the names of arguments don't match.
+        text: case-insensitive text in any value of a job. An email address, a full name or a
+            number doesn't match inside a longer one, and the names of arguments don't match.
 
     Raises:
         OperationError: no attribute is given, a value can't occur in a job, or the text is too
@@ -99,7 +99,7 @@ class Erasure:
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
         uncertain: what was left alone because it may be someone else's, as in "job 7". It has the
-            address inside a longer one, or descends from a tagged job through a unique one.
+            text inside a longer one, or descends from a tagged job through a unique one.
         kept_files: argument files of erased jobs that another installation may have written, as
             in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
@@ -176,9 +176,17 @@ def erase(
     return done
 
 
+@dataclass
+class Matches:
+    """How many jobs and schedules ``erase`` would find, and what it would leave as doubtful."""
+
+    total: int
+    uncertain: list[str]
+
+
 @on_all_shards
-def count(*persons: Person) -> int:
-    """Return how many jobs and schedules ``erase`` would find.
+def preview(*persons: Person) -> Matches:
+    """Search like ``erase``, but change nothing.
 
     Raises:
         OperationError: row-level security may hide some of them from this process.
@@ -186,7 +194,14 @@ def count(*persons: Person) -> int:
     require_all_rows()
     search = Search(persons, None)
     jobs, schedules = search.find_all()
-    return len({*jobs, *find_erasable_hooks(jobs)}) + len(schedules + search.find_other_results())
+    ids = {*jobs, *find_erasable_hooks(jobs)}
+    total = len(ids) + len(schedules + search.find_other_results())
+    return Matches(total, search.find_doubtful(ids))
+
+
+def count(*persons: Person) -> int:
+    """Return how many jobs and schedules ``erase`` would find. Raises like ``preview``."""
+    return preview(*persons).total
 
 
 def find_matches(persons: list[Person]) -> list[set[Subject]]:

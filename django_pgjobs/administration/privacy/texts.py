@@ -1,8 +1,9 @@
 """The rule by which an erasure matches a text.
 
-A text matches any stored value that contains it, in any case, but not as part of a longer number
-or email address. A file extension after an address, or a label before it in a key, is no part of
-it. An address that other punctuation makes longer is doubtful, unless it is known to be real.
+A text matches any stored value that contains it, in any case, but not as part of a longer number,
+full name or email address. A file extension after an address, or a label before it in a key, is no
+part of it. A longer name is doubtful, and so is an address that other punctuation makes longer,
+unless it is known to be real.
 The patterns mean the same to Python and to PostgreSQL, where ``mentions`` applies them.
 """
 
@@ -41,6 +42,10 @@ _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|
 _START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
 _END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
+#: A full name is any text with a space. It continues in "Joann Lee" and "Mary-Ann Leeson".
+_NAME_START: Final = rf"(?:(?<![{_LETTERS}])(?<![{_LETTERS}]-)|{_ESCAPES})"
+_NAME_END: Final = rf"(?![{_LETTERS}])"
+
 #: What punctuation can join to the start and to the end of an address.
 _BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
 _AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
@@ -71,9 +76,7 @@ class Texts:
         self._real: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
-            start = rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})" if text[0].isdigit() else ""
-            end = r"(?!\.?[0-9])" if text[-1].isdigit() else ""
-            start, end = (_START, _END) if ADDRESS.fullmatch(composed) else (start, end)
+            start, end = _boundaries_of(composed)
             for one in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
                 self.patterns[one] = start + re.escape(one) + end
                 self._texts[one].add(text)
@@ -90,6 +93,8 @@ class Texts:
                     self.matches[subject] |= self._texts[one]
                 elif self.patterns[one].endswith(_END):
                     self._note_longer(one.lower(), value.lower(), subject)
+                elif _NAME_START in self.patterns[one] or self.patterns[one].endswith(_NAME_END):
+                    self._longer[one].add(subject)
 
     def search_key(self, key: str, subject: Subject) -> None:
         """Like ``search``, but leave a label and an address to ``accept_keys``."""
@@ -112,7 +117,7 @@ class Texts:
         return [one for one in self.patterns if one.upper() in folded]
 
     def find_doubtful(self) -> set[Subject]:
-        """Return the subjects with a longer address that isn't known to be someone else's."""
+        """Return the subjects with a longer text that isn't known to be someone else's."""
         real = tuple(self._real)
         return {
             one for key, some in self._longer.items() if not key.endswith(real) for one in some
@@ -123,6 +128,17 @@ class Texts:
             self._longer[longer].add(subject)
             if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
                 self._real.add(longer)
+
+
+def _boundaries_of(text: str) -> tuple[str, str]:
+    """Return the patterns for what may come before and after a text."""
+    if ADDRESS.fullmatch(text):
+        return _START, _END
+    start, end = (_NAME_START, _NAME_END) if re.fullmatch(r"\w.* .*\w", text) else ("", "")
+    return (
+        rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})" if text[0].isdigit() else start,
+        r"(?!\.?[0-9])" if text[-1].isdigit() else end,
+    )
 
 
 def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple[str, bool]]:

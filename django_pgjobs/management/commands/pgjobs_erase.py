@@ -7,13 +7,20 @@ import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import astuple, replace
 from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ...administration.operations.erasure import Erasure, Person, count, erase, find_matches
+from ...administration.operations.erasure import (
+    Erasure,
+    Person,
+    count,
+    erase,
+    find_matches,
+    preview,
+)
 from ...administration.privacy.task_search import parameters_of
 from ...administration.privacy.texts import ADDRESS
 from ...definitions.registry import registry
@@ -121,8 +128,10 @@ class Command(ShardCommand):
         persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
-                total = count(*persons)
-            if not total:
+                total, uncertain = astuple(preview(*persons))
+            if uncertain:
+                self.warn(_describe_doubts(uncertain))
+            elif not total:
                 self.warn(_NOTHING)
             if options["dry_run"]:
                 self.write({"matching": total}, [f"would erase: {total}"], options)
@@ -175,12 +184,16 @@ class Command(ShardCommand):
                 "or a move, run this command again with --all-files."
             )
         if done.uncertain:
-            raise CommandError(
-                f"Doubtful matches were left alone: {len(done.uncertain):,}, such as "
-                f"{done.uncertain[0]}. They have the address inside a longer one, or descend from "
-                "a job with the tag through a unique job. Erase those that are this person's with "
-                "--argument or a longer --text. --json lists them all."
-            )
+            raise CommandError(_describe_doubts(done.uncertain))
+
+
+def _describe_doubts(names: list[str]) -> str:
+    return (
+        f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
+        "have the text inside a longer one, or descend from a tagged job through a unique job. "
+        "Look at them with pgjobs_show, and erase this person's with --argument or a longer "
+        "--text. If the rest are other people's, you are done."
+    )
 
 
 def _read_list() -> ErasureList:

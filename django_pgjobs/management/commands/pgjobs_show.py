@@ -115,6 +115,7 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     causes = ("end_reason", "cause_id", "cause_gate")
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
+    details["idempotency_key"] = job.idempotency_key
     details["payload"] = redact_arguments(job.job_name, job.payload)
     details["result"] = unguard_result(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
