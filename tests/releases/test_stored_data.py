@@ -6,6 +6,7 @@ import pytest
 
 from django_pgjobs.states import JobStatus
 from tests.releases.catalog import RELEASES
+from tests.releases.sites import new_site
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
@@ -29,7 +30,14 @@ def upgraded(table, row, release):
     return row
 
 
-def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, copy):
+@pytest.fixture(scope="module")
+def new_schema(conninfo):
+    with new_site(conninfo, "new") as site:
+        site.manage("migrate")
+        return site.schema()
+
+
+def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, new_schema):
     ids = site.fill(code_of(release))
     before, files = site.rows(), site.values(HISTORY_FILES)
     statuses = {job["status"] for job in before["jobs_active"] + before["jobs_completed"]}
@@ -42,8 +50,7 @@ def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, co
         kept = [{column: row[column] for column in rows[0]} for row in after[table] if rows]
         assert [row for row in rows if upgraded(table, row, release) not in kept] == [], table
     assert site.values(HISTORY_FILES) == files
-    copy.manage("migrate")
-    assert site.schema() == copy.schema()
+    assert site.schema() == new_schema
     site.finish(ids)
 
 

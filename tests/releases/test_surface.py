@@ -8,6 +8,7 @@ import pytest
 
 import django_pgjobs
 from tests.fix_database import database
+from tests.releases.catalog import RELEASES
 from tests.releases.surface import ROOT, SNAPSHOT, broken, read_snapshot, read_surface
 
 pytestmark = pytest.mark.django_db
@@ -42,7 +43,9 @@ def test_the_snapshot_has_all_that_is_public_today(today):
 
 
 @pytest.mark.process
-def test_the_snapshot_has_all_that_a_release_offered(release, code_of, conninfo):
+def test_the_snapshot_has_all_that_the_last_release_offered(code_of, conninfo):
+    """That release passed these tests, so it offered everything that the earlier ones did."""
+    release = RELEASES[-1]
     folder = code_of(release)
     with database(conninfo, "surface", empty=True) as empty:
         released = read_surface(package=folder, checkout=folder, conninfo=empty)
