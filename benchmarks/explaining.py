@@ -64,7 +64,8 @@ def explain_claim_and_completion(
         "fence_tokens": [job.fence_token for job in jobs],
         "results": [None] * len(jobs),
         "logs": [None] * len(jobs),
-        "overriding": None,
+        "successors": None,
+        "is_settled": False,
         "worker_id": "explain",
         "now": None,
     }

@@ -44,7 +44,7 @@ class Outcome(models.TextChoices):
 
 
 class EndReason(StrEnum):
-    """Why a job is dead or cancelled: the values of ``CompletedJob.end_reason``."""
+    """Why a job is dead, cancelled or superseded: the values of ``CompletedJob.end_reason``."""
 
     #: Its last attempt failed, timed out or was lost.
     OUT_OF_ATTEMPTS = "out_of_attempts"

@@ -44,11 +44,11 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 }
 
 #: Producers leave unblocking to workers and maintenance, because it can finish jobs.
-#: They read output only with a grant of their own, like results.
+#: They read output only with a grant of their own, like results. Only handlers have next runs.
 #: A tenant is moved by the owner of the tables.
 LEFT_OUT: Final = {
     "admin": {"tenant_moves.py"},
-    "producer": {"dependents.py", "output.py", "unblocking.py"},
+    "producer": {"dependents.py", "next_runs.py", "output.py", "unblocking.py"},
 }
 
 #: Privileges that are granted per column. All others are granted per table.

@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 from ..conf import get_connection
 from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
+from ..store.keys import find_next_runs
 from ..store.monitoring.transactions import read_only
 from .filters import JobFilter, UnsuccessfulFilter, search
 
@@ -38,10 +39,13 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         rows = visible.filter(pk__in=selected).values_list("pk", "status")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
         ids = [pk for pk, status in rows if status not in unaffected]
-        return [
-            *_describe(list_affected(get_connection(), ids, limit=_COUNTED), visible),
-            *caveats,
-        ]
+        later = find_next_runs(get_connection(), ids if action == "cancel" else ()).keys() - ids
+        affected = list_affected(get_connection(), [*ids, *later], limit=_COUNTED)
+        affected += [(pk, True) for pk in later]
+        may_complete = action == "cancel" and any(row[1] == JobStatus.RUNNING for row in rows)
+        if may_complete and not all(is_cancelled for _pk, is_cancelled in affected):
+            caveats.append(_("A running job that still completes starts no fallback."))
+        return [*_describe(affected, visible), *caveats]
 
 
 def _describe(affected: list[tuple[int, bool]], visible: QuerySet[Any]) -> Iterator[str]:

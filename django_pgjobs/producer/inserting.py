@@ -19,7 +19,7 @@ from .enqueued import EnqueuedJob, handle_of
 from .former_names import find_renamed, former_gates
 from .key_order import ContendedKeyError
 from .links import link_jobs
-from .next_runs import is_next_run
+from .next_runs import as_next_run, is_next_run
 from .succession import disown_cancelled
 from .waking import wake_for
 
@@ -71,7 +71,7 @@ def _add_next_run(
     """Insert the caller's next run, if there is one. Return the jobs as written, and handles."""
     for index, job in enumerate(jobs):
         if job.may_be_next_run and is_next_run(connection, job, own_id := enqueued[index].id):
-            (new,) = _insert(connection, [sharing(job)])
+            (new,) = _insert(connection, [as_next_run(sharing(job), own_id)])
             found = handle_of(new.id, job, "found")
             enqueued = [found if one.id == own_id else one for one in enqueued]
             enqueued[index] = new

@@ -9,6 +9,7 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from inspect import currentframe
 from traceback import walk_stack
@@ -20,12 +21,13 @@ from django.db.models import Manager, Model, QuerySet
 from django.dispatch import Signal
 
 from ..conf import get_settings
-from ..definitions.arguments.payloads import encode_payload
+from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.context import running_job
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidPayload
 from ..store.enqueue import NewJob
-from ..store.execute import JobId
+from ..store.execute import FenceToken, JobId, WorkerId
+from ..store.finish import check_leases
 from ..store.keys import find_duplicates
 from .former_names import aliases_of
 
@@ -62,13 +64,23 @@ def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[s
 
 
 def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) -> bool:
-    """Return whether the holder of a job's key is the caller, and isn't superseded."""
+    """Return whether the holder of a job's key is the caller, and is still wanted."""
     if (caller := running_job()) is None or caller.id != holder_id:
+        return False
+    key = holder_id, FenceToken(caller._fence_token)
+    leases = check_leases(connection, [key], worker_id=WorkerId(caller.worker_id))
+    if any(one.cancel_requested for one in leases):
         return False
     found = find_duplicates(
         connection, [job, *aliases_of(job)], starts_within=timedelta(0), own_id=None
     )
     return any(one.id == holder_id and not one.is_superseded for one in found)
+
+
+def as_next_run(job: NewJob, previous_id: JobId) -> NewJob:
+    """Return a job with a link to the run before it, whose cancellation then reaches it."""
+    meta = json.loads(job.meta or "{}") | {"previous_run": str(previous_id)}
+    return replace(job, meta=encode(meta))
 
 
 def _differ(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:

@@ -40,6 +40,8 @@ def take_over(
 ) -> None:
     """Stop the work of the started duplicates, and give their parents to a job that was added."""
     old = [one.id for one in started(duplicates)]
+    if (caller := running_job()) is not None and caller.id in old:
+        caller._has_replaced_itself = True  # noqa: SLF001
     if not (old and get_settings().full_replace) or _is_called_by(old):
         return
     _cancel_children(connection, old, successor.id)

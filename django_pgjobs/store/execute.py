@@ -43,8 +43,9 @@ class Executor(Protocol):
 
 def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
     """Return a context manager: a transaction, or a savepoint where one is open."""
-    if isinstance(connection, BaseDatabaseWrapper):
-        return transaction.atomic(using=connection.alias)
+    # This includes django.db.connection, which is only a proxy.
+    if alias := getattr(connection, "alias", None):
+        return transaction.atomic(using=str(alias))
     return cast("psycopg.Connection[Any]", connection).transaction()
 
 

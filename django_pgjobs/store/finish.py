@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import starmap
 from typing import Any, ClassVar
 
 from ..states import JobStatus, Outcome
+from .administer import Cause, cancel_jobs
 from .connections.arrays import bigints
 from .enqueue import NewJob, params_of
 from .execute import (
@@ -20,9 +21,11 @@ from .execute import (
     fetch_rows,
     fetch_value,
     fetch_values,
+    open_transaction,
     run,
 )
 from .expiry import mark_retries
+from .keys import hand_over_dependents
 
 
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
@@ -31,6 +34,7 @@ class Success:
     """An attempt that succeeded. ``result`` is JSON text, and ``log`` is the captured log.
 
     With ``overrides_cancellation``, the job is completed even if its cancellation was requested.
+    With ``has_replaced_itself``, its successor is further work, so its dependents don't move.
     """
 
     id: JobId
@@ -38,6 +42,7 @@ class Success:
     result: str | None
     log: str | None = None
     overrides_cancellation: bool = False
+    has_replaced_itself: bool = False
     outcome: ClassVar[Outcome] = Outcome.COMPLETED
 
 
@@ -111,12 +116,14 @@ class EndedJob:
     """A job whose attempt was recorded, with its new status and the attempt's stored outcome.
 
     ``batch_id`` is set if the job is finished and may have dependents: its batch's ID, or its own.
+    ``cancelled_ids`` are the jobs that its cancellation has reached, although it is completed.
     """
 
     id: JobId
     status: JobStatus
     batch_id: int | None
     outcome: Outcome = Outcome.COMPLETED
+    cancelled_ids: Sequence[JobId] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,33 +151,89 @@ def complete_jobs(
     *,
     worker_id: WorkerId,
     now: datetime | None = None,
+    successors: list[JobId | None] | None = None,
 ) -> list[EndedJob]:
-    """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql."""
+    """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql.
+
+    Only ``_settle`` passes ``successors``, once it has dealt with a job's dependents.
+    """
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
-    overriding = [success.fence_token for success in successes if success.overrides_cancellation]
     params = {
         "ids": bigints([success.id for success in successes]),
         "fence_tokens": bigints([success.fence_token for success in successes]),
         # NULL stands for an array of nulls, and is cheaper for psycopg than an empty array.
         "results": results if any(results) else None,
         "logs": logs if any(logs) else None,
-        "overriding": bigints(overriding) if overriding else None,
+        "successors": successors if successors and any(successors) else None,
+        "is_settled": successors is not None,
         "worker_id": worker_id,
         "now": now,
     }
     ended = list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
-    if len(ended) == len(successes):
-        return ended
-    # Only the jobs that were asked to stop still pass the fencing check.
-    endings = [
-        Ending(id=one.id, fence_token=one.fence_token, outcome=Outcome.CANCELLED, log=one.log)
-        for one in successes
-    ]
-    zero = timedelta(0)
-    return ended + end_attempts(
-        connection, endings, worker_id=worker_id, backoff_base=zero, backoff_cap=zero, now=now
-    )
+    if len(ended) < len(successes) and successors is None:
+        written = {job.id for job in ended}
+        for success in (one for one in successes if one.id not in written):
+            with open_transaction(connection):
+                ended += _settle(connection, success, worker_id, now)
+    return ended
+
+
+def lock_overtaken(connection: Executor, success: Success, worker_id: WorkerId) -> list[Any]:
+    """Return the job's state, unless its lease is lost. See sql/finish/lock_overtaken.sql."""
+    params = fence_params([(success.id, success.fence_token)], worker_id)
+    return run(connection, "finish/lock_overtaken", params)
+
+
+def lock_batches(connection: Executor, job_id: JobId) -> None:
+    """Lock the batches that a job belongs to. See sql/finish/lock_batches.sql."""
+    run(connection, "finish/lock_batches", {"id": job_id})
+
+
+def lock_followers(connection: Executor, job_id: JobId) -> list[JobId]:
+    """Return the jobs that follow from a job's success. See sql/finish/lock_followers.sql."""
+    return fetch_values(connection, "finish/lock_followers", {"id": job_id})
+
+
+def _settle(
+    connection: Executor, success: Success, worker_id: WorkerId, now: datetime | None
+) -> list[EndedJob]:
+    """Record the success of a job that was cancelled or replaced while it ran.
+
+    Its work may stand, but what waited for that work follows the request: it is cancelled too, or
+    waits for the new job.
+    """
+    if not (found := lock_overtaken(connection, success, worker_id)):
+        return []
+    ((is_cancelled, is_irrevocable, is_superseded, replacement_id),) = found
+    stands = is_irrevocable or (success.overrides_cancellation and not is_superseded)
+    if is_cancelled and not stands:
+        ending = Ending(
+            id=success.id,
+            fence_token=success.fence_token,
+            outcome=Outcome.CANCELLED,
+            log=success.log,
+        )
+        zero = timedelta(0)
+        return end_attempts(
+            connection, [ending], worker_id=worker_id, backoff_base=zero, backoff_cap=zero, now=now
+        )
+    if replacement_id and not success.has_replaced_itself:
+        lock_batches(connection, success.id)
+        moved = hand_over_dependents(connection, [success.id], has_succeeded=True)
+        heirs = [one.successor_id for one in moved]
+        return complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=heirs)
+    cancelled = _cancel_followers(connection, success.id) if is_cancelled else []
+    ended = complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=[])
+    return [replace(job, cancelled_ids=cancelled) for job in ended]
+
+
+def _cancel_followers(connection: Executor, job_id: JobId) -> list[JobId]:
+    ids = lock_followers(connection, job_id)
+    reason = f"Not run, because job {job_id} was cancelled, although it went on to complete."
+    causes = dict.fromkeys(ids, Cause(id=job_id))
+    found = cancel_jobs(connection, ids, reason=reason, causes=causes) if ids else []
+    return [job.id for job in found if job.status != JobStatus.RUNNING]
 
 
 def record_job(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import Any, Final, TypeGuard
@@ -65,6 +65,10 @@ class Recorder:
                     return self.connection.cursor()
             begin_record(self.connection)
         return cursor_of(self.connection)
+
+    def transaction(self) -> AbstractContextManager[None]:
+        """Do nothing, because the handler's transaction is open."""
+        return nullcontext()
 
     def undo(self) -> None:
         """Roll back our writes after an error, and keep the handler's."""

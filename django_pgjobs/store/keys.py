@@ -214,7 +214,7 @@ def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
 
 
 def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
-    """Return when some jobs were cancelled, if they were. See sql/keys/find_cancelled.sql."""
+    """Return when jobs were cancelled or superseded. See sql/keys/find_cancelled.sql."""
     return dict(run(connection, "keys/find_cancelled", {"ids": bigints(ids)}))
 
 
@@ -244,9 +244,17 @@ def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
 
 
-def hand_over_dependents(connection: Executor, ids: list[JobId] | None) -> list[Superseded]:
-    """Prepare superseded jobs for their cancellation. See sql/keys/hand_over_dependents.sql."""
-    return fetch_rows(connection, "keys/hand_over_dependents", {"ids": ids}, Superseded)
+def hand_over_dependents(
+    connection: Executor, ids: list[JobId] | None, *, has_succeeded: bool = False
+) -> list[Superseded]:
+    """Prepare superseded jobs for their end. See sql/keys/hand_over_dependents.sql."""
+    params = {"ids": ids, "has_succeeded": has_succeeded}
+    return fetch_rows(connection, "keys/hand_over_dependents", params, Superseded)
+
+
+def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
+    """Map next runs to the jobs that have enqueued them. See sql/keys/find_next_runs.sql."""
+    return dict(run(connection, "keys/find_next_runs", {"ids": bigints(ids)}))
 
 
 def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:

@@ -214,7 +214,9 @@ class Life:
 
     @property
     def is_superseded(self):
-        return self.message.startswith("Superseded by")
+        """Whether its dependents went to a successor, even if its last attempt succeeded."""
+        has_completed = self.status == "completed" and self.fingerprint == "unneeded"
+        return has_completed or self.message.startswith("Superseded by")
 
     @property
     def is_unneeded(self):

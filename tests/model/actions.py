@@ -57,6 +57,15 @@ class OperatedQueue(UpdatedQueue):
         """Return whether a fallback is in the middle of doing a failed job's work."""
         return fallback.is_under_way and job in self.expand(fallback.after_failed)
 
+    def cancel_all(self, jobs):
+        """Return what happened to each job. Their next runs are cancelled too."""
+        wanted = {job.name for job in jobs if job.is_unfinished and not self.successor(job)}
+        result = {job.name: self.cancel(job) for job in jobs}
+        later = [one for one in self.unfinished() if one.previous_run in wanted]
+        if later := [one for one in later if one not in jobs]:
+            self.cancel_all(later)
+        return result
+
     def cancel(self, job):
         if job.status == "running":
             job.is_asked_to_stop = True
@@ -121,7 +130,7 @@ class OperatedQueue(UpdatedQueue):
 
     def erase(self, job):
         if job.is_unfinished:
-            self.cancel(job)
+            self.cancel_all([job])
         if not job.is_unfinished:
             job.is_erased, job.tags = True, ()
             self.periods = {k: p for k, p in self.periods.items() if p.holder != job.name}

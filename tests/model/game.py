@@ -202,8 +202,10 @@ class Game:
     def finish(self, job):
         ending = self.endings.pop(job)
         self.product.finish(self.ids[job], crashes=ending == "crash")
-        self.model.finish(self.model.jobs[job], ending)
+        self.model.finish(ended := self.model.jobs[job], ending)
         self.events[f"attempt {ending}"] += 1
+        if ended.status == "completed" and (ended.is_asked_to_stop or ended.superseded_by):
+            self.events["completed after a " + ("replace" if ended.is_unneeded else "cancel")] += 1
 
     def run(self, **options):
         if job := self.start(**options):
@@ -257,6 +259,8 @@ class Game:
     def _act_on_model(self, action, jobs, options):
         if action == "redrive":
             result = self.model.redrive(jobs)
+        elif action == "cancel":
+            result = self.model.cancel_all(jobs)
         else:
             result = {job.name: getattr(self.model, action)(job, **options) for job in jobs}
         self.events.update(f"{action} {one}" for one in result.values())
@@ -270,6 +274,7 @@ class Game:
     def force_stop(self, job):
         agree("force_stop()", job in self.endings, operations.force_stop(self.ids[job]))
         if self.endings.pop(job, None):
+            self.model.cancel_all([self.model.jobs[job]])
             self.model.finish(self.model.jobs[job], "cancel")
             # The handler's outcome arrives late, and must be ignored.
             self.product.finish(self.ids[job], crashes=False)

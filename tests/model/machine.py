@@ -57,6 +57,9 @@ KEY_THEMES = [
 #: The features of games 61 to 70 of each hundred.
 CORRECTIONS = {"corrections", "replace", "parents", "delays", "retries", "long attempts"}
 
+#: The features of games 71 to 80, in which long attempts succeed despite what happens meanwhile.
+OVERTAKING = {"overtaking", "replace", "parents", "batches", "long attempts"}
+
 #: The ways to apply each action to a filter: see ``previews``.
 WAYS = {
     "redrive": ["command", "bulk_action", "function"],
@@ -98,6 +101,9 @@ class QueueMachine(RuleBasedStateMachine):
         if (self.number - 1) % 100 // 10 == 6 and hasattr(JOBS["plain"].options, "if_missing"):
             self.kinds = ["unique_ordered" if self.number % 2 else "unique"] * 2 + ["plain"]
             self.features |= CORRECTIONS
+        if (self.number - 1) % 100 // 10 == 7:
+            self.kinds = ["unique", "plain"]
+            self.features |= OVERTAKING | (CORRECTIONS if self.number % 2 else set())
         if "renames" in self.features:
             # These go by the stored name, as filters do.
             self.features -= {"moves", "pauses"}
@@ -141,7 +147,7 @@ class QueueMachine(RuleBasedStateMachine):
             "advance": 8 if is_delayed else model.jobs and 2,
             "apply_retention": has("deletion") and finished and 5,
             "redrive": self.named("dead", "cancelled") and 11,
-            "cancel": model.jobs and 4,
+            "cancel": 12 if has("overtaking") and self.game.endings else model.jobs and 4,
             "reschedule": waiting and 3,
             "prioritize": waiting and 1,
             "move": has("moves") and waiting and 8,
@@ -248,6 +254,7 @@ class QueueMachine(RuleBasedStateMachine):
     def draw_start(self):
         checkpoint = {"saves_checkpoint": True} if self.chance(40, "checkpoints") else {}
         ending = "fail" if self.chance(45, "retries") else self.weighted(ENDINGS)
+        ending = "succeed" if self.chance(75, "overtaking") else ending
         return {"ending": ending, **checkpoint}
 
     draw_run = draw_start
@@ -282,6 +289,8 @@ class QueueMachine(RuleBasedStateMachine):
         names = self.named(*statuses)
         if not names or self.chance({"purge": 60, "cancel": 25}.get(action, 5)):
             names = list(self.model.jobs)
+        if action == "cancel" and self.game.endings and self.chance(70, "overtaking"):
+            names = list(self.game.endings)
         call = {"action": action, **self.draw_options(action)}
         if action in WAYS and self.chance(25):
             way = self.pick(WAYS[action])

@@ -78,9 +78,9 @@ class Queue:
         latest = max(records, key=lambda one: one.amount, default=None)
         return latest.name if latest and latest.amount > job.amount else None
 
-    def hand_over(self, job):
-        """Cancel a superseded job. Whatever was waiting for it now waits for its successor."""
-        self.end(job, "cancelled", is_unneeded=True)
+    def hand_over(self, job, status="cancelled"):
+        """End a superseded job. Whatever was waiting for it now waits for its successor."""
+        self.end(job, status, is_unneeded=True)
         successor = job.superseded_by = self.successor(job)
         for name, batch in self.batches.items():
             if job in self.expand([name]):
@@ -235,7 +235,8 @@ class Queue:
             return "unmet"
         # An outsider stands in for a member whose work was needed.
         named = {*job.after, *self.outsiders(job.after)}
-        if any(self.jobs[name].is_unneeded for name in named if name in self.jobs):
+        parents = [self.jobs[name] for name in named if name in self.jobs]
+        if any(one.is_unneeded and one.status == "cancelled" for one in parents):
             return "unneeded"
         if job.after_failed and not any(one.has_failed for one in self.expand(job.after_failed)):
             return "unneeded"
@@ -312,7 +313,7 @@ class Queue:
         is_superseded = self.successor(job) or job.has_erased_successor
         stands = self.settings.exact_outcomes and not is_superseded
         if ending == "succeed" and (stands or not job.is_asked_to_stop):
-            self.end(job, "completed")
+            self.complete(job)
         elif self.successor(job):
             self.hand_over(job)
         elif job.has_erased_successor:
@@ -326,6 +327,16 @@ class Queue:
         else:
             # The test helpers retry without a backoff after a crash.
             job.status, job.due_at = "waiting", self.now + (BACKOFF if ending == "fail" else 0)
+
+    def complete(self, job):
+        """Finished work stands, but a replace or a cancellation still reaches what follows."""
+        if self.successor(job) and not job.declared.debounce:
+            self.hand_over(job, "completed")
+            return
+        for other in self.unfinished() if job.is_asked_to_stop else ():
+            if not other.is_released and job in self.expand(other.after):
+                self.end(other, "cancelled")
+        self.end(job, "completed")
 
     def end(self, job, status, *, is_unneeded=False):
         job.status, job.is_unneeded, job.finished_at = status, is_unneeded, self.now

@@ -113,7 +113,7 @@ class Job(Request):
     #: waiting, running, completed, dead or cancelled.
     status: str = "waiting"
     is_cancelled_by_parents: bool = False
-    #: Cancelled although nothing went wrong, which is neither a success nor a failure.
+    #: Cancelled although nothing went wrong, which is no failure, or completed after a replace.
     is_unneeded: bool = False
     created_at: int
     due_at: int
@@ -139,7 +139,9 @@ class Job(Request):
     has_erased_successor: bool = False
     #: Whether the holder of its key enqueued it, so that it only shares the key.
     is_next_run: bool = False
-    #: The successor that it was cancelled for.
+    #: The job that enqueued it as its next run.
+    previous_run: int | None = None
+    #: The successor that took over its dependents.
     superseded_by: int | None = None
     #: The outsiders that had succeeded and were gone when it inherited their batch as a parent.
     forgotten: set[int] = field(default_factory=set)

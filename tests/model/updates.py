@@ -110,7 +110,7 @@ class UpdatedQueue(Queue):
         """A running job enqueues other arguments. It isn't its own duplicate."""
         outcome, jobs = self.enqueue(request)
         is_own = outcome == "found" and self.chosen(request, jobs) is job
-        is_outdated = self.successor(job) or job.has_erased_successor
+        is_outdated = self.successor(job) or job.has_erased_successor or job.is_asked_to_stop
         if (
             not (is_own and self.settings.unique_next_run)
             or is_outdated
@@ -119,4 +119,5 @@ class UpdatedQueue(Queue):
             return outcome, jobs
         new = self.write(self.draft(request))
         new.has_shared_key = new.is_next_run = True
+        new.previous_run = job.name
         return "created", [new]

@@ -152,7 +152,8 @@ def test_a_superseded_workflow_starts_no_further_step(declare, place, full_repla
     run_jobs()
 
     assert paid == ([3100] if full_replace else [3000, 3100])
-    assert (CompletedJob.objects.get(pk=old.id).end_reason == "superseded") == full_replace
+    assert CompletedJob.objects.get(pk=old.id).end_reason == "superseded"
+    assert old.status == ("cancelled" if full_replace else "completed")
 
 
 def test_a_workflow_that_replaces_itself_keeps_its_steps_and_children(declare, payroll):

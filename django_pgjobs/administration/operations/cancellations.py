@@ -23,6 +23,7 @@ from ...store.children import check_children, list_children, request_cancellatio
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
 from ...store.gates.hooks import declare_task_hooks
+from ...store.keys import find_next_runs
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
@@ -127,12 +128,23 @@ def _cancel(
     ids = list(causes)
     with transaction.atomic(using=get_connection().alias):
         declare_task_hooks(get_connection(), ids)
+        next_runs = find_next_runs(get_connection(), ids)
         found = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
         if others := sorted(set(ids) - {job.id for job in found}):
             superseded, _ = cancel_superseded(get_connection(), others)
             found += superseded + keep_cancelled(get_connection(), others, reason=text)
         record_jobs(actor, "cancel jobs", found, reason)
+        cancel_next_runs(actor, next_runs, found, text, reason)
     return found
+
+
+def cancel_next_runs(
+    actor: Actor, next_runs: dict[JobId, JobId], found: list[CancelledJob], text: str, reason: str
+) -> None:
+    """Pass the cancellation of the ``found`` jobs on to those of ``next_runs`` that are theirs."""
+    ids = {job.id for job in found}
+    if later := {i: Cause(id=by) for i, by in next_runs.items() if by in ids and i not in ids}:
+        _report(later, {job.id: job for job in _cancel(actor, later, text, reason)})
 
 
 def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:

@@ -23,12 +23,13 @@ from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
 from ...store.finish import Ending, end_attempts
 from ...store.hung_jobs import cancel_job_queries, end_sessions
+from ...store.keys import find_next_runs
 from ...store.monitoring.jobs import find_locker
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import tenants_of, within
 from ..all_shards import shard_of_row
-from .cancellations import CANCEL_JOB, send_cancelled
+from .cancellations import CANCEL_JOB, cancel_next_runs, send_cancelled
 from .reasons import as_reason, attribution
 from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked
 from .selection import wanted_ids
@@ -101,6 +102,7 @@ def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
         found = cancel_jobs(get_connection(), [job_id], reason=text)
         if not found:
             return False
+        cancel_next_runs(actor, find_next_runs(get_connection(), [job_id]), found, text, reason)
         if job := find_running(None, job_id):
             _end_attempt(job, text)
             cancel_superseded(get_connection(), [job_id])

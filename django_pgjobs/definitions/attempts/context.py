@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import threading
+from collections.abc import Callable
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -95,6 +96,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _keeps_partial_work: bool = field(default=False, repr=False)
     _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)
+    _has_replaced_itself: bool = field(default=False, repr=False)
     # The worker reads this instead of is_cancelled, which notes that the handler knows.
     _stop_reason: StopReason = StopReason.NONE
     _has_seen_stop: bool = field(default=False, repr=False, compare=False)
@@ -102,6 +104,8 @@ class JobContext(BaseWriter, BaseJobContext):
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
     _sink: OutputSink | None = field(default=None, repr=False)
+    # Stands in for the heartbeat under run_jobs().
+    _relay: Callable[[], None] | None = field(default=None, repr=False, compare=False)
     _output: Output | None = field(default=None, repr=False)
     _final_error: BaseException | None = field(default=None, repr=False)
     _journal: Journal | None = field(default=None, repr=False)
@@ -146,6 +150,8 @@ class JobContext(BaseWriter, BaseJobContext):
             self._progress = Progress()
         if self._progress.update(current, total, message):
             self._overtime.note_progress()
+        if self._relay:
+            self._relay()
 
     @property
     def uid(self) -> str:
@@ -236,6 +242,8 @@ class JobContext(BaseWriter, BaseJobContext):
 
         If so, the handler should clean up and return. Its result is discarded.
         """
+        if self._relay:
+            self._relay()
         if self._stop_reason:
             self._has_seen_stop = True
         return self._has_seen_stop

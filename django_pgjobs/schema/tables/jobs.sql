@@ -10,6 +10,7 @@
 -- | `former_key` | The key that the job had until it was superseded. |
 -- | `expired_key` | The key that an enqueue took because the job was about to be cancelled. A redrive restores it. `end_reason` says why the job ended. |
 -- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
+-- | `previous_run` | The job whose handler enqueued it as its next run. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
 -- | `expiring_claim` | The retry after this claim must start by `expires_at`. |
@@ -217,7 +218,7 @@ CREATE TABLE jobs_completed (
     -- The log output of the successful attempt, if keep_logs keeps it.
     log              text,
     meta             jsonb,
-    -- Why it is dead or cancelled; see docs/reference/states.md.
+    -- Why it is dead or cancelled, or that it completed after a replace; see docs/reference/states.md.
     end_reason       text,
     -- The job that caused that. For 'parent_failed', it can be a batch.
     cause_id         bigint,

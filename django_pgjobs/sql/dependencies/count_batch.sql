@@ -38,5 +38,5 @@ SELECT count(*) FILTER (WHERE members.status = 'pending')::integer AS unfinished
     count(*) FILTER (WHERE members.status = 'cancelled')::integer
         + greatest(0, (SELECT batch.purged FROM batch) - (SELECT count(*)::integer FROM kept WHERE @has_failed(kept)))
         AS cancelled,
-    count(*) FILTER (WHERE @is_unneeded(members))::integer AS unneeded
+    count(*) FILTER (WHERE members.status = 'cancelled' AND @is_unneeded(members))::integer AS unneeded
 FROM members

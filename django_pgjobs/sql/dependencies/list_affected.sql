@@ -8,6 +8,8 @@
 WITH RECURSIVE reached AS (
     SELECT given.id, true AS is_cancelled
     FROM unnest(%(ids)s::bigint[]) AS given (id)
+    -- The dependents of a superseded job go to its successor.
+    WHERE (SELECT job.started_at IS NOT NULL AND @is_superseded(job) FROM jobs_active AS job WHERE job.id = given.id) IS NOT TRUE
     UNION
     SELECT next.id, next.is_cancelled
     FROM reached

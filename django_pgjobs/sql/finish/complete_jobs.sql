@@ -4,13 +4,13 @@
 -- fence_tokens  bigint[]  one per id
 -- results       jsonb[]   the handlers' results; a null or missing element means none
 -- logs          text[]    the captured logs; a null or missing element means none
--- overriding    bigint[]  the fencing tokens of the successes that override a cancellation; null for none
+-- successors    bigint[]  the jobs that have taken over their dependents; a null or missing element means none
+-- is_settled    boolean   the caller has locked the jobs, and dealt with their dependents
 -- worker_id     text
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
--- Only the owner of a running attempt can move its job. If cancellation was requested in the meantime,
--- the job is left to end_attempts, unless it is too late for that. A superseded job never overrides its
--- cancellation, because its dependents are to wait for its successor.
+-- Only the owner of a running attempt can move its job. One that was cancelled or replaced in the meantime
+-- is left to lock_overtaken, because its success must not release its dependents.
 --
 -- Returns `id`, `status` (completed) and `batch_id` (null if it cannot have dependents)
 -- of each job that was moved. For the others, see resolve_attempts.
@@ -22,31 +22,29 @@ WITH finished AS (
         SELECT unordered.id,
             unordered.fence_token,
             unordered.result,
-            unordered.log
+            unordered.log,
+            unordered.successor_id
         FROM unnest(
             %(ids)s::bigint[],
             %(fence_tokens)s::bigint[],
             %(results)s::jsonb[],
-            %(logs)s::text[]
-        ) AS unordered (id, fence_token, result, log)
+            %(logs)s::text[],
+            %(successors)s::bigint[]
+        ) AS unordered (id, fence_token, result, log, successor_id)
         ORDER BY unordered.id
     ) AS given
     WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
-        AND (
-            NOT jobs_active.cancel_requested
-            OR @is_success_irrevocable(jobs_active)
-            OR jobs_active.fence_token = ANY (%(overriding)s::bigint[]) AND NOT @is_superseded(jobs_active)
-        )
+        AND (%(is_settled)s::boolean OR NOT jobs_active.cancel_requested AND @replacement_of(jobs_active) IS NULL)
     RETURNING @kept_columns(jobs_active),
         'completed' AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         NULL AS error_class,
         NULL AS error_message,
-        NULL AS fingerprint,
+        CASE WHEN given.successor_id IS NOT NULL THEN @unneeded() END AS fingerprint,
         given.result,
         given.log,
-        NULL AS end_reason,
-        NULL AS cause_id,
+        CASE WHEN given.successor_id IS NOT NULL THEN @SUPERSEDED_END END AS end_reason,
+        given.successor_id AS cause_id,
         NULL AS cause_gate
 )
 @move_to_history(finished)

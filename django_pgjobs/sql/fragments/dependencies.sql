@@ -17,7 +17,7 @@
 -- unneeded(): the fingerprint of a fallback that was cancelled because nothing failed, and of the jobs after it.
 'unneeded'
 
--- is_unneeded(ended): whether a job has neither succeeded nor failed, because it was not needed.
+-- is_unneeded(ended): whether a job was not needed, which is no failure. It is cancelled, or has completed after a replace.
 -- `ended` is a row of jobs_completed, or what is saved of one in job_dependencies or pgjobs_batch_outcomes.
 (@ended.fingerprint IS NOT DISTINCT FROM @unneeded())
 
@@ -34,8 +34,8 @@ CASE WHEN @job.status = 'cancelled' THEN (
 -- outcome(ended): success, failure or unneeded; null if the status is.
 CASE
     WHEN @has_failed(@ended) THEN 'failure'
-    WHEN @is_unneeded(@ended) THEN 'unneeded'
     WHEN @ended.status = 'completed' THEN 'success'
+    WHEN @is_unneeded(@ended) THEN 'unneeded'
 END
 
 -- is_unfinished(job_id): whether a job can still run. Unlike EXISTS, this is always planned as one index probe.
@@ -114,6 +114,17 @@ GROUP BY edges.job_id
 
 -- failed_parent(job): the id of the job or batch because of which a row of jobs_completed was cancelled.
 CASE WHEN @is_cancelled_by_parents(@job) THEN @cause_id(@job) END
+
+-- followers_of(job): an array of the jobs that wait for the success of a job or its batch, and of its next runs.
+ARRAY(
+    SELECT edge.job_id
+    FROM job_dependencies AS edge
+    WHERE edge.parent_id = ANY (ARRAY[@job.id, @job.batch_id])
+        AND edge.wants = 'success'
+        AND (SELECT @is_parent_gate(waiter.held_by) FROM jobs_active AS waiter WHERE waiter.id = edge.job_id)
+    UNION
+    SELECT next_run.id FROM @next_runs(@job) AS next_run
+)
 
 -- is_under_way(job): whether it is too late to make a job wait for its parents again.
 (@job.status = 'running' OR @job.started_at IS NOT NULL AND @has_progress(@job))

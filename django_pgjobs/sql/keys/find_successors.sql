@@ -1,4 +1,4 @@
--- find_successors: find the jobs that have superseded some cancelled jobs, unless they have left the history.
+-- find_successors: find the jobs that have superseded some finished jobs, unless they have left the history.
 --
 -- ids           bigint[]
 -- completed_at  timestamptz[]  from find_cancelled, to prune partitions

@@ -1,8 +1,9 @@
 -- hand_over_dependents: make the jobs and batches that wait for superseded jobs wait for their successors.
 --
--- ids  bigint[]  the jobs to check; null for up to 500 at the superseded gate
+-- ids            bigint[]  the jobs to check; null for up to 500 at the superseded gate
+-- has_succeeded  boolean   they are running, and the caller has found that they were replaced
 --
--- The caller cancels the superseded jobs in the same transaction. A successor joins a batch as an outsider,
+-- The caller ends the superseded jobs in the same transaction. A successor joins a batch as an outsider,
 -- because it may be in another batch, or have finished.
 --
 -- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for each superseded job.
@@ -16,7 +17,7 @@ WITH found AS MATERIALIZED (
         coalesce(@successor_of(job), nullif(@unfinished_holder(job.tenant_id, job.job_name, @key_of(job)), job.id)) AS successor_id
     FROM jobs_active AS job
     WHERE job.id = ANY (coalesce(%(ids)s::bigint[], ARRAY(SELECT id FROM jobs_active WHERE held_by = @superseded_gate() LIMIT 500)))
-        AND @needs_handover(job)
+        AND (%(has_succeeded)s::boolean OR @needs_handover(job))
     FOR UPDATE SKIP LOCKED
 ),
 memberships AS MATERIALIZED (

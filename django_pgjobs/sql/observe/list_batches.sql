@@ -59,7 +59,7 @@ CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE member.status = 'completed')::integer AS completed,
         count(*) FILTER (WHERE member.status = 'dead')::integer AS dead,
         count(*) FILTER (WHERE member.status = 'cancelled')::integer AS cancelled,
-        count(*) FILTER (WHERE @is_unneeded(member))::integer AS unneeded,
+        count(*) FILTER (WHERE member.status = 'cancelled' AND @is_unneeded(member))::integer AS unneeded,
         max(member.completed_at) AS last_at
     FROM (
         SELECT jobs_completed.status, jobs_completed.completed_at,

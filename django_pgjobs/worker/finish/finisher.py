@@ -17,8 +17,10 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ... import signals
 from ...definitions.arguments.payloads import encode_unkept
 from ...definitions.attempts.errors import as_ascii
+from ...gate_names import JOB
 from ...states import JobStatus, Outcome
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
@@ -281,6 +283,9 @@ class Finisher(ServiceThread):
                 self.deaths += status == JobStatus.DEAD
                 if job.batch_id is not None:
                     attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
+                if ids := list(job.cancelled_ids):
+                    attempt.job.gates = [*attempt.job.gates, *(f"{JOB}{one}" for one in ids)]
+                    signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="dependency")
             self.reports.submit(attempt, job)
         self._tally.note(recorded)
         self._measurements.note_endings(noted)

@@ -109,6 +109,7 @@ def success(attempt: Attempt, result: Any) -> Success:
     job = attempt.job
     outcome = Success(job.id, job.fence_token, None)
     outcome.overrides_cancellation = has_exact_outcomes() and _has_done_all(attempt)
+    outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
     try:
         if result is not None:
             text = encode_result(result, max_bytes=get_settings().max_payload_bytes)

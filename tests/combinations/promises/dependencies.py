@@ -51,13 +51,26 @@ def job_runs_if_its_condition_holds(history):
             continue
         parents = [history.jobs[job] for job in _awaited(history, life)]
         holds = {
-            "after": all(lives[-1].status == "completed" for lives in parents),
+            "after": all(
+                lives[-1].status == "completed" and not lives[-1].cancels for lives in parents
+            ),
             "after_failed": any(
                 all(one.has_failed and not one.is_unneeded for one in lives) for lives in parents
             ),
         }
         if holds.get(creator.wants):
             yield life, *(lives[-1] for lives in parents)
+
+
+def cancellation_reaches_dependents(history):
+    """A job that needs the success of a cancelled job doesn't run, even if that job completes."""
+    for life in _started_dependents(history):
+        if life.creator.wants == "after" and life is history.jobs[life.job][0]:
+            for job in _awaited(history, life):
+                parent = history.jobs[job][-1]
+                was_waiting = life.committed < parent.ended < life.started
+                if was_waiting and parent.cancels and parent.status == "completed":
+                    yield parent, life
 
 
 def context_has_the_results_of_parents(history):
