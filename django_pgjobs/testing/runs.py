@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 from .. import signals
 from ..conf import get_shards
 from ..definitions.arguments.encryption import read_arguments
-from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.context import JobContext, has_seen_stop
 from ..definitions.attempts.errors import BETWEEN
 from ..definitions.attempts.results import read_result
 from ..definitions.registry import registry
@@ -183,6 +183,7 @@ def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt
     for worker in workers:
         worker.maintain()
     while claimed := next(((one, attempt) for one in workers if (attempt := one.claim())), None):
+        claimed[0].relay_for(claimed[1])
         yield claimed
 
 
@@ -207,6 +208,8 @@ def _run_of_ended(
             fence_token=attempt.job.fence_token,
         )
         return _run_of(attempt, Outcome.LOST, error)
+    if outcome.outcome is Outcome.COMPLETED and has_seen_stop(attempt.context):
+        return _run_of(attempt, Outcome.CANCELLED)
     return _run_of(attempt, outcome.outcome, _failure(attempt, outcome, errors))
 
 

@@ -7,21 +7,24 @@ and so the test's transaction, and handlers run in the caller's thread.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
 from dataclasses import replace
 from datetime import timedelta
 from functools import cached_property, partial
+from itertools import count
 from random import Random
 from typing import Any, Final, cast
 
 from asgiref.sync import async_to_sync
 from django.db import transaction
 from django.db.models import F
+from psycopg.pq import TransactionStatus
 
 from .. import signals
 from ..conf import PgJobsSettings
+from ..definitions.attempts.timeouts import uninterruptible
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.process_hooks import call_hooks
 from ..definitions.registry import Registry
@@ -62,6 +65,10 @@ Ended = tuple[Attempt, AttemptOutcome]
 
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
+
+#: In an inner loop, only some calls cost a query: the first ones, and then one in so many.
+_RELAYS_IN_A_ROW: Final = 1_000
+_RELAY_EVERY: Final = 100
 
 #: The resolution of a timestamp.
 _INSTANT: Final = timedelta(microseconds=1)
@@ -184,6 +191,24 @@ class InlineWorker(Worker):
             if self._is_empty and not self._release_held():
                 count_for_quotas()
                 return None
+
+    def relay_for(self, attempt: Attempt) -> None:
+        """Do the heartbeat's work whenever the handler reports progress or asks whether to stop.
+
+        A thread couldn't see the test's transaction, and would make tests depend on time.
+        """
+        for one in attempt.together:
+            one.context._relay = partial(self._relay, one, count())  # noqa: SLF001
+
+    @uninterruptible
+    def _relay(self, attempt: Attempt, calls: Iterator[int]) -> None:
+        is_due = (call := next(calls)) < _RELAYS_IN_A_ROW or call % _RELAY_EVERY == 0
+        # The handler's transaction may have failed, or its query may be running in a thread.
+        status = self._session.connection.info.transaction_status
+        is_usable = status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}
+        if is_due and is_usable and not attempt.has_ended:
+            self._feed.heartbeat.report()
+            self._feed.heartbeat.check_now([attempt])
 
     def execute(self, attempt: Attempt) -> Sequence[Ended]:
         """Run an attempt's handler, and return the outcome of each job in its chunk.
@@ -326,3 +351,6 @@ class _Waiting(PoolGroup):
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Collect attempts without running them."""
         self.attempts.extend(attempts)
+
+    def interrupt(self, attempt: Attempt) -> None:
+        """Do nothing: the handler itself is asking, and gets the answer."""

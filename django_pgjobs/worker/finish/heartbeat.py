@@ -189,11 +189,13 @@ class Heartbeat(ServiceThread):
         long = [attempt for attempt in attempts if attempt.job.fence_token in self._checked]
         self._checked = frozenset(attempt.job.fence_token for attempt in attempts)
         if long:
-            connection = self._session.connection
-            keys = [attempt.key for attempt in long]
-            self._apply(
-                connection, long, check_leases(connection, keys, worker_id=self._worker_id)
-            )
+            self.check_now(long)
+
+    def check_now(self, attempts: Sequence[Attempt]) -> None:
+        """Look for lost leases and cancellations among some attempts."""
+        connection, keys = self._session.connection, [attempt.key for attempt in attempts]
+        renewals = check_leases(connection, keys, worker_id=self._worker_id)
+        self._apply(connection, attempts, renewals)
 
     def report(self) -> None:
         """Store the progress that has changed since the last call."""
