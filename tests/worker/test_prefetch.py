@@ -34,3 +34,17 @@ def test_a_claim_is_not_enlarged_to_get_past_blocked_jobs(connection):
 
     assert [len(worker.begin(room=1)) for _ in range(2)] == [1, 0]
     assert worker.admission.room("default") == 1
+
+
+def test_with_prefetch_an_enlarged_claim_starts_only_as_many_jobs_as_there_are_slots(connection):
+    worker = Turns(connection, registry_of(at_a_time=1))
+    factories.pending_jobs(3)
+    assert [len(worker.begin(room=room)) for room in (1, 2)] == [1, 0]
+    for _ in range(4):
+        factories.pending_job(job_name="tests.unlimited")
+
+    assert worker.admission.room("default") == 4
+    worker.places = 0
+    assert worker.admission.room("default") == 0
+    assert len(worker.begin(room=1)) == 1
+    assert ActiveJob.objects.filter(job_name="tests.unlimited", status="pending").count() == 3
