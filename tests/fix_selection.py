@@ -61,9 +61,9 @@ def is_listed(path: Path) -> bool:
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Don't import the other tests for ``make test``, which doesn't install what they need."""
-    if config.option.markexpr == "quick" and collection_path.match("test_*.py"):
-        return not is_listed(collection_path) or None
-    return None
+    if config.option.markexpr != "quick" or is_listed(collection_path):
+        return None
+    return not any(path.is_relative_to(collection_path) for path in QUICK) or None
 
 
 # Before pytest evaluates -m.

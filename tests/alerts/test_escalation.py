@@ -128,6 +128,7 @@ def test_every_kind_is_accounted_for():
 
 
 @pytest.mark.parametrize("kind", CASES)
+@pytest.mark.slow
 def test_a_problem_that_grows_tenfold_is_sent_again(connection, pager, kind):
     rows.set_up_site(connection)
     prepare, grow = CASES[kind]

@@ -7,7 +7,9 @@ SELECT concat_ws(' ', relname, relkind, relpersistence, relreplident, relrowsecu
 FROM relations
 UNION ALL
 SELECT concat_ws(' ', relname, attname, format_type(atttypid, atttypmod), attcollation::regcollation, attnotnull,
-    attidentity, attgenerated, attstorage, attstattarget, attoptions, pg_get_expr(adbin, adrelid))
+    attidentity, attgenerated, attstorage, attstattarget, pg_get_expr(adbin, adrelid),
+    -- A server may keep options of its own there.
+    ARRAY(SELECT one FROM unnest(attoptions) AS one WHERE NOT starts_with(one, 'pg_')))
 FROM relations
 JOIN pg_attribute ON attrelid = relations.oid AND attnum > 0 AND NOT attisdropped
 LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)

@@ -56,6 +56,7 @@ def set_breakers(state, *, keyed):
         (KeyError, 2, ["open"], (), 1),
     ],
 )
+@pytest.mark.slow
 def test_a_failure_counts_only_while_the_breaker_is_closed(
     db, retried, *, error, tries, states, by, expected
 ):

@@ -74,7 +74,7 @@ class Limit:
         for name in ("concurrency", "at_a_time", "_original"):
             object.__setattr__(self, name, value)
 
-    def __setstate__(self, state: list[Any]) -> None:
+    def _restore(self, state: list[Any]) -> None:
         # A pickle may lack the last two fields, which both repeat concurrency.
         for one, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
             object.__setattr__(self, one.name, value)
@@ -105,6 +105,10 @@ class Limit:
             return ceil(min(max(cost, Decimal(0)), Decimal(_MAX_INTEGER)))
         except InvalidOperation:
             return 1
+
+
+# Before Python 3.11.4, @dataclass overwrites a __setstate__ in the class body.
+Limit.__setstate__ = Limit._restore  # type: ignore[attr-defined]  # noqa: SLF001
 
 
 def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
