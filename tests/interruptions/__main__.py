@@ -15,6 +15,7 @@ import django
 import psycopg
 from django.core.management import call_command
 
+from tests.interruptions import generated
 from tests.interruptions.cases import KINDS, REACTIONS, waves
 from tests.reports import observer
 from tests.reports.invariant import keep_ends
@@ -25,6 +26,7 @@ def parser():
     made = argparse.ArgumentParser(prog="python -m tests.interruptions", description=__doc__)
     add = made.add_argument
     add("--count", type=int, default=2000, help="the number of interruptions")
+    add("--generated", type=int, help="the number of generated handlers; defaults to --count")
     add("--seed", type=int, default=1)
     add("--kind", nargs="+", choices=list(REACTIONS), default=KINDS)
     add("--grace", type=float, default=8.0, help="TIMEOUT_GRACE, in seconds")
@@ -68,11 +70,16 @@ def main():
             for fault in site.play(wave):
                 faults += 1
                 print(f"after {played}, {wave[0].kind}: {fault}", flush=True)
+    # Last, because the workers are forked from this process, and this starts threads.
+    handlers = options.count if options.generated is None else options.generated
+    for fault in generated.find_faults(handlers, options.seed):
+        faults += 1
+        print(fault, flush=True)
     if faults:
         print(f"The worker's log is in {folder}.")
     else:
         shutil.rmtree(folder)
-    print(f"{played} interruptions, {faults} faults")
+    print(f"{handlers} generated handlers, {played} interruptions, {faults} faults")
     return int(faults > 0)
 
 

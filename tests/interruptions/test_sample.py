@@ -25,7 +25,7 @@ pytestmark = [
     ],
 )
 def test_interrupted_handlers_leave_nothing_behind(options):
-    options = f"-m tests.interruptions --count 120 --patience {PATIENCE} {options}"
+    options = f"-m tests.interruptions --count 120 --generated 10 --patience {PATIENCE} {options}"
 
     done = subprocess.run(
         [sys.executable, *options.split()], cwd=ROOT, capture_output=True, text=True, check=False

@@ -22,13 +22,14 @@ from ..run.deadlines import explain_timeout
 from ..run.endings import stopped_at
 from ..run.ends import end
 from ..run.halts import halt
+from ..run.interrupts import CLEANUP_WITHIN
 from ..run.leftovers import leftovers_ended
 from ..run.origins import fence
 from ..run.reporting import log
 from ..watchdog import run_aside
 
 #: Seconds that a halted handler gets to return before it counts as stuck.
-_RETURN_WITHIN: Final = 1.0
+_RETURN_WITHIN: Final = CLEANUP_WITHIN + 1.0
 
 
 class Unkillable(Protocol):

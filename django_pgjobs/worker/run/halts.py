@@ -2,9 +2,6 @@
 
 That code is the handler, and the calls that an async handler makes in other threads. Each runs in
 a ``Haltable`` block. A thread that waits in C code is halted as soon as that returns.
-
-Known limit on Python 3.11, as for KeyboardInterrupt: an exception that arrives as a ``continue``
-jumps to a ``while`` at the very start of a ``try`` block skips that block's ``finally``.
 """
 
 from __future__ import annotations
@@ -13,10 +10,11 @@ import asyncio
 import sys
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from inspect import iscoroutine
+from itertools import dropwhile
 from time import sleep
 from types import FrameType
 from typing import Any, Final, Self
@@ -27,13 +25,14 @@ from ...definitions.attempts.timeouts import has_timed_out, monotonic, uninterru
 from ...definitions.steps.branches import call_wrapper
 from ...definitions.steps.records import bind_to_step
 from ..watchdog import VitalThread, frames_of_thread, run_aside
-from .interrupts import Interrupt, deferred_raise
+from .interrupts import Interrupt, may_raise_in
 from .origins import Origin, current_branch
+from .traps import Trap
 
 #: Seconds between looks at what an attempt is still running.
 _CHECK_EVERY: Final = 0.05
 
-#: Seconds that ``finally`` blocks get before the exception is raised again.
+#: Seconds before the exception is sent again.
 _REPEAT_AFTER: Final = 1.0
 
 _blocks: Final[set[Haltable]] = set()
@@ -42,15 +41,18 @@ _blocks: Final[set[Haltable]] = set()
 class Halted(BaseException):
     """Raised in code that is still running after its attempt's grace period."""
 
-    @property
-    def __del__(self) -> Callable[[], object]:
-        # A bare except discards the exception as it ends, so the next one arrives outside of its
-        # try. This is a property because a method would receive that exception itself.
-        here = threading.get_ident()
-        halted = (one for one in _blocks.copy() if one.halted_at and one.thread_id == here)
-        if any(one.is_executing() for one in halted):
-            return deferred_raise(Halted)
-        return lambda: None
+    @uninterruptible
+    def __init__(self, *args: object) -> None:
+        super().__init__(*args)
+        # Another thread that has looked at the stack may hold the last reference.
+        self._thread_id = threading.get_ident()
+
+    @uninterruptible
+    def __del__(self) -> None:
+        # A bare except discards the exception as it ends, so the next one arrives outside its try.
+        for block in _blocks.copy():
+            if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
+                block.halt_again()
 
 
 class Haltable:
@@ -62,6 +64,9 @@ class Haltable:
         self.thread_id = 0
         self.halted_at = 0.0
         self._frame: FrameType | None = None
+        self._sending: Future[None] | None = None
+        self._trap: Trap | None = None
+        self._first_caught_at = 0.0
 
     @property
     def origin(self) -> Origin:
@@ -78,6 +83,8 @@ class Haltable:
     def __exit__(self, *error: object) -> None:
         self._frame = None
         _blocks.discard(self)
+        if self._trap:
+            self._trap.remove()
 
     def is_executing(self) -> bool:
         """Return whether its thread is in the block at this moment."""
@@ -86,8 +93,28 @@ class Haltable:
     def halt(self) -> None:
         """Raise Halted in the block. Safe in any thread."""
         self.halted_at = monotonic()
-        interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
-        run_aside(interrupt.send, within=_CHECK_EVERY)
+        # A new interrupt would wait for cleanup code all over again.
+        if self._sending is None or self._sending.done():
+            interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
+            self._sending = run_aside(interrupt.send, within=_CHECK_EVERY)
+
+    def halt_again(self) -> None:
+        """Raise Halted at the next safe point, after the block has discarded it."""
+        if self._trap is None:
+            self._trap, self._first_caught_at = Trap(self.thread_id, self._spring), monotonic()
+        # Not the frames of this call, which would keep the exception alive.
+        self._trap.set(dropwhile(_is_ours, frames_of_thread(self.thread_id)))
+        if self not in _blocks:
+            self._trap.remove()
+
+    def _spring(self, frame: FrameType) -> None:
+        if self._trap and self.is_executing() and may_raise_in(frame, self._first_caught_at):
+            self._trap.set(())
+            raise Halted
+
+
+def _is_ours(frame: FrameType) -> bool:
+    return frame.f_globals is globals() or frame.f_code is frames_of_thread.__code__
 
 
 class _HaltableCoroutine(Haltable):

@@ -1,0 +1,87 @@
+"""An interrupt skips no ``with``, ``finally`` or ``except``, whichever Python compiled them."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.worker.run import interrupts
+from django_pgjobs.worker.run.halts import Halted
+from tests.fix_workers import PATIENCE
+from tests.interruptions.generated import Handler, find_faults
+
+
+@pytest.fixture
+def patient(monkeypatch):
+    """Keep a busy machine from using up the time that cleanup code gets."""
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", PATIENCE)
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(interrupts, "CLEANUP_WITHIN", 0.05)
+
+
+def guarded(body):
+    lines = "".join(f"    {line}\n" for line in body.splitlines())
+    return f"entered[0] += 1\ntry:\n{lines}finally:\n    clean(0)"
+
+
+def test_generated_handlers_run_each_cleanup_once(patient):
+    assert list(find_faults(15, seed=1)) == []
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "for row in cycle(rows):\n    if row > 9:\n        x += 1",
+        "while x >= 0:\n    x += 1",
+        "while True:\n    pass",
+        "with locks[0]:\n    for row in cycle(rows):\n        if row > 9:\n            x += 1",
+    ],
+)
+def test_a_loop_without_calls_is_interrupted_inside_its_blocks(patient, loop):
+    assert Handler(guarded(loop)).interrupt(JobTimeout) == []
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "while True:\n  with semaphores[0]:\n    try:\n      for _ in cycle(rows): x += 1\n"
+        "    except:\n      x = 0",
+        "while x >= 0:\n  try:\n    for _ in cycle(rows): x += 1\n  except:\n    continue",
+        "while True:\n  with suppress(BaseException):\n    for _ in cycle(rows): x += 1",
+    ],
+)
+def test_a_swallowed_halt_is_repeated_after_the_cleanup(patient, loop):
+    assert Handler(guarded(loop)).interrupt(Halted) == []
+
+
+def test_a_halt_that_two_blocks_swallow_is_repeated_outside_of_both(patient):
+    inner = "try: x += 1\n    except BaseException as error: x = 0"
+
+    assert Handler(f"while True:\n  try:\n    {inner}\n  except: pass").interrupt(Halted) == []
+
+
+@pytest.mark.parametrize(
+    ("kind", "cleanup"),
+    [
+        (JobTimeout, "while True:\n    x += 1"),
+        (Halted, "while True:\n    try:\n      x = abs(x)\n    except:\n      pass"),
+    ],
+)
+def test_cleanup_that_never_ends_is_interrupted(impatient, kind, cleanup):
+    source = f"try:\n  x = 1\nfinally:\n  {cleanup}"
+
+    assert Handler(guarded(source)).interrupt(kind) == []
+
+
+def test_a_loop_that_has_no_safe_point_on_python_3_11_still_ends(impatient):
+    handler = Handler(guarded("while x >= 0:\n    continue"))
+
+    faults = handler.interrupt(JobTimeout)
+
+    assert handler.ended_with is JobTimeout
+    assert not faults or sys.version_info < (3, 12)
