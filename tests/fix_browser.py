@@ -14,6 +14,7 @@ from axe_playwright_python.sync_playwright import Axe
 from django.apps import apps
 from django.conf import settings
 from django.contrib.auth.models import User
+from django.db import connections
 from django.test import Client
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
@@ -99,6 +100,8 @@ def chromium() -> Iterator[Browser]:
         )
         yield browser
         browser.close()
+        # Under a running loop, Django has other connections, which nothing could close afterward.
+        connections.close_all()
 
 
 @pytest.fixture
