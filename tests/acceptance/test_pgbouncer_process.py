@@ -10,6 +10,7 @@ import pytest
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
+from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CronSchedule, TenantConfig
 from tests.acceptance.jobs import gated, gated_in_transaction, quick, quick_pair
 from tests.fix_database import url_of
@@ -65,7 +66,9 @@ def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_pat
     gate.touch()
 
     pooled.wait_until_empty()
-    assert pooled.status_of(held.id) == "cancelled"
+    # Its handler finishes without looking at the cancellation.
+    is_exact = get_settings().exact_outcomes
+    assert pooled.status_of(held.id) == ("completed" if is_exact else "cancelled")
     with psycopg.connect(pooled_url, autocommit=True, prepare_threshold=None) as client:
         assert session_state(client) == {}
     assert pooled.value("SELECT idle_queues FROM job_workers") == []

@@ -19,7 +19,8 @@ def run_in_one_slot(processes, pool, *functions):
     worker = processes.worker(
         "--concurrency=1", "--process-concurrency=1", durations={"LEASE_DURATION": 60}
     )
-    error = "SELECT error_message FROM job_attempts"
+    # A job that is prefetched while the slot is being cleaned up may be requeued.
+    error = "SELECT error_message FROM job_attempts WHERE outcome <> 'released'"
     has_ended = f"SELECT EXISTS ({error}) OR NOT EXISTS (SELECT FROM jobs_active)"
     for function in functions:
         factories.pending_job(job_name=f"slots.{pool}", payload={"function": function})

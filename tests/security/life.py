@@ -93,7 +93,7 @@ def redrive(canary: str) -> None:
     from django_pgjobs.administration.filters import UnsuccessfulFilter
     from django_pgjobs.administration.operations import redrive_matching
 
-    assert redrive_matching(None, UnsuccessfulFilter()).redriven
+    assert redrive_matching(None, UnsuccessfulFilter(all=True)).redriven
 
 
 if __name__ == "__main__":

@@ -162,7 +162,7 @@ def test_an_encrypted_celery_task_sends_no_arguments(processes, sent, pool, stil
         command = ["-A", module, "worker", "--without-mingle", "-c1", "-lINFO", "--pool", pool]
         worker = processes.start(*command, module="celery", durations=LONG_LEASE)
     else:
-        worker = processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
+        worker = processes.worker(*ONE_AT_A_TIME, "--queues=celery", durations=LONG_LEASE)
     processes.wait_until_empty()
     worker.popen.terminate()
     worker.wait()

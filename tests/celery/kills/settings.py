@@ -14,6 +14,7 @@ INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_
 DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
 PGJOBS = base_settings() | {
     "CELERY_APP": "tests.celery.kills.tasks.app",
+    "SERVE_CELERY_QUEUES": True,
     "LEASE_DURATION": timedelta(seconds=3),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),
     "REAPER_INTERVAL": timedelta(seconds=0.5),

@@ -88,7 +88,7 @@ def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):
 @pytest.mark.thorough
 def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes, events):
     result = tasks.hang.delay()
-    worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.1})
+    worker = processes.worker("--queues=celery", durations={"SHUTDOWN_TIMEOUT": 0.1})
     wait_until(lambda: events("hang"), "the task starts")
 
     worker.send(signal.SIGTERM)
@@ -101,7 +101,7 @@ def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes,
 
 @pytest.mark.thorough
 def test_a_crash_fails_a_task_unless_it_has_acks_late(processes, events):
-    processes.worker()
+    processes.worker("--queues=celery")
 
     assert isinstance(error_of(tasks.crash.delay()), WorkerLostError)
     assert tasks.crash_late.delay(False).get(PATIENCE) == "redelivered"
@@ -111,7 +111,7 @@ def test_a_crash_fails_a_task_unless_it_has_acks_late(processes, events):
 
 @pytest.mark.thorough
 def test_only_terminate_stops_a_running_task(app, processes, events):
-    processes.worker()
+    processes.worker("--queues=celery")
     result = tasks.hang.delay()
     wait_until(lambda: events("hang"), "the task starts")
 
@@ -131,7 +131,7 @@ def test_only_terminate_stops_a_running_task(app, processes, events):
 def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, events):
     # The worker's own sessions have other names.
     processes.environment["PGAPPNAME"] = "shop"
-    processes.worker()
+    processes.worker("--queues=celery")
     assert (tasks.add.s(1, 1) | tasks.add.s(1)).delay().get(PATIENCE) == 3
     processes.wait_until_empty()
     ended = processes.value(
@@ -146,7 +146,7 @@ def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, 
 @pytest.mark.thorough
 def test_worker_max_tasks_per_child_replaces_the_child(processes, events):
     configure(processes, worker_concurrency=1, worker_max_tasks_per_child=1)
-    processes.worker()
+    processes.worker("--queues=celery")
 
     (tasks.add.s(1, 1) | tasks.add.s(1)).delay().get(PATIENCE)
 
@@ -157,7 +157,7 @@ def test_worker_max_tasks_per_child_replaces_the_child(processes, events):
 def test_in_threads_a_task_does_not_run_again_after_a_shutdown_either(processes, events):
     configure(processes, worker_pool="threads")
     tasks.hang.delay()
-    worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.1})
+    worker = processes.worker("--queues=celery", durations={"SHUTDOWN_TIMEOUT": 0.1})
     assert wait_until(lambda: events("hang"), "the task starts") == [(worker.pid, "hang")]
 
     worker.send(signal.SIGTERM)
