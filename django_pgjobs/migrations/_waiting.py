@@ -9,6 +9,7 @@ from time import sleep
 from typing import Any, Final
 
 from django.core.management.base import CommandError
+from django.db import OperationalError
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 #: The seconds between two looks at the other transactions, a minute in all.
@@ -100,9 +101,13 @@ def _report(what: str, sessions: Sessions) -> None:
     sys.stderr.write(f"\n  Waiting for {what}: {describe(sessions)}\n")
 
 
-def cancellation_error(error: Exception) -> CommandError:
+class MigrationInterrupted(CommandError, OperationalError):
+    """Printed without a traceback, but caught by a script that expects the database's error."""
+
+
+def cancellation_error(error: Exception) -> MigrationInterrupted:
     """Return the error for a migration whose statement the server has cancelled."""
-    return CommandError(
+    return MigrationInterrupted(
         f"A django_pgjobs migration was interrupted: {str(error).splitlines()[0]}. You can run "
         "migrate again. To lift the timeouts for it, set the environment variable "
         "PGOPTIONS='-c statement_timeout=0 -c lock_timeout=0', or change the database's OPTIONS."

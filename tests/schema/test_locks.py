@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from django.core.management.base import CommandError
-from django.db import connections
+from django.db import OperationalError, connections
 
 from django_pgjobs.migrations import _sql, _waiting
 from tests.fix_workers import wait_until
@@ -98,5 +98,7 @@ def test_a_reader_that_is_not_in_the_way_is_not_waited_for(connection, capsys):
 def test_a_statement_timeout_is_explained(connection):
     connections["default"].cursor().execute("SET statement_timeout = '500ms'")
 
-    with pytest.raises(CommandError, match="statement_timeout=0"):
+    with pytest.raises(CommandError, match="statement_timeout=0") as raised:
         migrate("SELECT pg_sleep(60)")
+
+    assert isinstance(raised.value, OperationalError)
