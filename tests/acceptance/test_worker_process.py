@@ -90,7 +90,6 @@ def test_by_default_a_job_of_a_killed_worker_runs_again_within_a_minute(processe
     assert monotonic() - killed_at < 60
 
 
-@pytest.mark.essential
 def test_a_worker_stopped_past_its_lease_cannot_finish_its_job(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))

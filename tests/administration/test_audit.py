@@ -173,6 +173,7 @@ READS = {
     "within_reach",
     # These are helpers of the operations.
     "attribution",
+    "cancel_next_runs",
     "name_of",
     "record",
     "record_jobs",

@@ -18,7 +18,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.sessions import Session, SessionOptions
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker import unblocker
-from django_pgjobs.worker.claim import chores, idleness, queue_order
+from django_pgjobs.worker.claim import bypass, chores, idleness, queue_order
 from django_pgjobs.worker.finish import tally
 from django_pgjobs.worker.run.atomic import run_atomically
 from django_pgjobs.worker.worker import Worker, WorkerOptions
@@ -73,6 +73,8 @@ class SteppedWorker:
 @pytest.fixture
 def new_worker(distance, monkeypatch):
     """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
+    # The search for other job names goes by the real clock. test_bypass.py counts its statements.
+    monkeypatch.setattr(bypass, "SEARCH_EVERY", 3600.0)
     with ExitStack() as stack:
 
         def new_worker(latency=0.0, **options):
