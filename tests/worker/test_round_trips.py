@@ -73,7 +73,7 @@ class SteppedWorker:
 @pytest.fixture
 def new_worker(distance, monkeypatch):
     """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
-    # The search for other job names goes by the real clock. test_bypass.py counts its statements.
+    # The search for other job names goes by the real clock. Its tests are in test_bypass.py.
     monkeypatch.setattr(bypass, "SEARCH_EVERY", 3600.0)
     with ExitStack() as stack:
 
