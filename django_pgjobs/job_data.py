@@ -7,7 +7,9 @@ names. Outside the database, there are only the files that a payload refers to.
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from django.apps import apps
 
 #: A key that looks like the name of a field. An erasure matches it only as a whole.
 FIELD_NAME: Final = r"\$?[a-z_][A-Za-z_]*"
@@ -50,6 +52,12 @@ class Place(NamedTuple):
     kind: Kind
     plain: tuple[str, ...] = ()
     sealed: tuple[str, ...] = ()
+
+    @property
+    def model(self) -> type[Any]:
+        """The model of the table."""
+        metas = (one._meta for one in apps.get_app_config("django_pgjobs").get_models())
+        return next(one.model for one in metas if one.db_table == self.table and not one.proxy)
 
     @property
     def columns(self) -> tuple[str, ...]:

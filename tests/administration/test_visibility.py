@@ -15,7 +15,7 @@ JANE = erasure.Person(tag="jane")
 @pytest.mark.django_db
 @pytest.mark.parametrize(
     "act",
-    [reencryption.reencrypt, lambda: erasure.erase(None, JANE), lambda: erasure.count(JANE)],
+    [reencryption.reencrypt, lambda: erasure.erase(None, JANE), lambda: erasure.preview(JANE)],
     ids=["encrypt", "erase", "count"],
 )
 def test_an_operation_is_rejected_if_rows_may_be_hidden(act):

@@ -37,6 +37,7 @@ from .reasons import check_reason
 from .selection import BATCH, batched
 
 ERASE_JOB: Final = "django_pgjobs.erase_job"
+_SHORTEST_TEXT: Final = 4
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,9 +75,6 @@ class Person:
             encode_value(dict(self.arguments), "arguments")
         except InvalidPayload as error:
             raise OperationError(f"No job can contain this value. {error}") from None
-
-
-_SHORTEST_TEXT: Final = 4
 
 
 @dataclass(slots=True, kw_only=True)
@@ -176,17 +174,9 @@ def erase(
     return done
 
 
-@dataclass
-class Matches:
-    """How many jobs and schedules ``erase`` would find, and what it would leave as doubtful."""
-
-    total: int
-    uncertain: list[str]
-
-
 @on_all_shards
-def preview(*persons: Person) -> Matches:
-    """Search like ``erase``, but change nothing.
+def preview(*persons: Person) -> Erasure:
+    """Search like ``erase``, but change nothing. In the result, ``jobs`` includes schedules.
 
     Raises:
         OperationError: row-level security may hide some of them from this process.
@@ -196,26 +186,16 @@ def preview(*persons: Person) -> Matches:
     jobs, schedules = search.find_all()
     ids = {*jobs, *find_erasable_hooks(jobs)}
     total = len(ids) + len(schedules + search.find_other_results())
-    return Matches(total, search.find_doubtful(ids))
-
-
-def count(*persons: Person) -> int:
-    """Return how many jobs and schedules ``erase`` would find. Raises like ``preview``."""
-    return preview(*persons).total
+    return Erasure(jobs=total, uncertain=search.find_doubtful(ids))
 
 
 def find_matches(persons: list[Person]) -> list[set[Subject]]:
-    """Return what the text of each person matches on this shard. Raises like ``count``."""
+    """Return what the text of each person matches on this shard. Raises like ``preview``."""
     require_all_rows()
     search = Search(tuple(persons), None)
     search.find_all()
     search.find_other_results()
     return [search.find_text(one.text) for one in persons]
-
-
-def find_unmatched(persons: list[Person]) -> list[Person]:
-    """Return the persons who have no job or schedule. Raises like ``count``."""
-    return [one for one in persons if not count(one)]
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:

@@ -33,7 +33,6 @@ from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import within
 from .paging import page_keys, page_rows
-from .places import model_of
 from .sealed_values import read_sealed, read_sealed_copies
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
@@ -42,9 +41,6 @@ from .texts import Subject, Texts
 
 if TYPE_CHECKING:
     from ..operations.erasure import Person
-
-#: The actor's tenant scope; None for all tenants.
-Tenants = frozenset[int] | None
 
 #: The number of rows that one query examines.
 _WINDOW: Final = 10_000
@@ -65,7 +61,7 @@ _NOT_SEARCHED: Final = "held_by"
 class Search:
     """A full scan for a person's data, which remembers the rows that it couldn't read."""
 
-    def __init__(self, persons: tuple[Person, ...], tenants: Tenants) -> None:
+    def __init__(self, persons: tuple[Person, ...], tenants: frozenset[int] | None) -> None:
         pairs = (pair for person in persons for pair in person.arguments.items())
         self.tenants = tenants
         self.tags = {tag for one in persons if one.tag for tag in spell_uuids(one.tag)}
@@ -168,7 +164,7 @@ class Search:
 
     def _read_parts(self, jobs: models.QuerySet[Any]) -> Iterator[tuple[int, Any]]:
         """Yield a job's id and values, for the candidates among its attempts, steps and so on."""
-        for model in {*map(model_of, places_of(ATTEMPT, PART))} - {OutputPiece}:
+        for model in {place.model for place in places_of(ATTEMPT, PART)} - {OutputPiece}:
             parts = _with_text(model.objects.filter(job_id__in=_ids(jobs)))
             for row in parts.filter(self._has_spelling).values_list("job_id", *_columns(model)):
                 yield row[0], row[1:]

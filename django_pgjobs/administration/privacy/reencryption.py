@@ -47,7 +47,6 @@ from ...store.connections.hidden_values import bound_on_server
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
 from .paging import page_keys
-from .places import model_of
 from .sealed_values import HOLDERS, Holder, Value, Visit
 
 #: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
@@ -98,7 +97,7 @@ def reencrypt() -> Reencryption:
                 _reencrypt(model, ids, done)
                 if model is not CronSchedule:
                     _reencrypt_steps(model, ids, done)
-        for model in (model_of(place) for place in PLACES if place.sealed):
+        for model in (place.model for place in PLACES if place.sealed):
             if model not in _ONLY_ARGUMENTS:
                 _reseal_table(_HOLDER_OF[model], done)
         changed += done.changed

@@ -7,20 +7,13 @@ import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import astuple, replace
+from dataclasses import replace
 from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ...administration.operations.erasure import (
-    Erasure,
-    Person,
-    count,
-    erase,
-    find_matches,
-    preview,
-)
+from ...administration.operations.erasure import Erasure, Person, erase, find_matches, preview
 from ...administration.privacy.task_search import parameters_of
 from ...administration.privacy.texts import ADDRESS
 from ...definitions.registry import registry
@@ -128,15 +121,13 @@ class Command(ShardCommand):
         persons = options["persons"]
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
-                total, uncertain = astuple(preview(*persons))
-            if uncertain:
-                self.warn(_describe_doubts(uncertain))
-            elif not total:
-                self.warn(_NOTHING)
+                seen = preview(*persons)
+            if seen.uncertain or not seen.jobs:
+                self.warn(_describe_doubts(seen.uncertain) if seen.uncertain else _NOTHING)
             if options["dry_run"]:
-                self.write({"matching": total}, [f"would erase: {total}"], options)
+                self.write({"matching": seen.jobs}, [f"would erase: {seen.jobs}"], options)
                 return
-            self.ask(f"Matching jobs and schedules: {total:,}. Permanently erase the data?")
+            self.ask(f"Matching jobs and schedules: {seen.jobs:,}. Permanently erase the data?")
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
             done = erase(
                 shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
@@ -231,10 +222,10 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
         for name in person.arguments.keys() - known:
             if close := nearest(name, known):
                 yield f"No job declares the argument {name!r}. Did you mean {close!r}?"
-        if (tag := person.tag) and tag != tag.lower() and not count(person):
+        if (tag := person.tag) and tag != tag.lower() and not preview(person).jobs:
             kind, colon, value = tag.partition(":")
             others = dict.fromkeys([kind.lower() + colon + value, tag.lower()])
-            if close := next((one for one in others if count(Person(tag=one))), None):
+            if close := next((one for one in others if preview(Person(tag=one)).jobs), None):
                 yield f"No job has the tag {tag!r}. Did you mean {close!r}?"
 
 
@@ -249,11 +240,11 @@ def _split_lists(persons: list[Person]) -> list[Person]:
     for person in persons:
         result.append(person)
         parts = _parts_of(person)
-        if not parts or count(person):
+        if not parts or preview(person).jobs:
             continue
         if person.tag:
             result += parts
-        elif any(count(part) for part in parts):
+        elif any(preview(part).jobs for part in parts):
             option = "--text" if person.text else "--argument"
             raise CommandError(
                 f"A value of {option} matches nothing as a whole, but parts of it between commas "

@@ -85,7 +85,7 @@ def test_the_hook_is_not_counted():
     waiting().delay()
     person = operations.Person(text=EMAIL)
 
-    assert erasure.count(person) == operations.erase(person).jobs == 1
+    assert erasure.preview(person).jobs == operations.erase(person).jobs == 1
 
 
 def test_the_result_is_revoked(erase):
@@ -172,9 +172,9 @@ def wire(request, app, monkeypatch):
 
 def erased(**person):
     person = operations.Person(**person)
-    count, unmatched = erasure.count(person), erasure.find_unmatched([person])
+    count = erasure.preview(person).jobs
     done = operations.erase(person)
-    assert (done.jobs, done.unreadable + done.undecoded, not unmatched) == (count, [], count > 0)
+    assert (done.jobs, done.unreadable + done.undecoded) == (count, [])
     return count
 
 
