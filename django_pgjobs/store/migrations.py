@@ -68,7 +68,7 @@ def _may_migrate(alias: str, app: str) -> bool:
 @cache
 def _load_migrations() -> dict[tuple[str, str], Migration]:
     # A process that only enqueues shouldn't pay for this import.
-    from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
+    from .migration_loader import ThreadSafeLoader  # noqa: PLC0415
 
-    nodes = MigrationLoader(None).graph.nodes
+    nodes = ThreadSafeLoader(None).graph.nodes
     return {key: migration for key in sorted(nodes) if (migration := nodes[key])}

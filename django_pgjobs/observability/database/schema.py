@@ -6,12 +6,12 @@ import psycopg
 from django.core.management.base import CommandError
 from django.db import OperationalError, ProgrammingError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.migrations.executor import MigrationExecutor
 
 from ...administration.access.visibility import hidden_tables
 from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...migrations._sql import created_names
+from ...store.migration_loader import ThreadSafeLoader
 from ...store.outages import is_unavailable
 from ...store.shards.ids import read_shard_number
 
@@ -74,10 +74,11 @@ def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
     Raises:
         django.db.OperationalError: the server cannot be reached.
     """
-    executor = MigrationExecutor(connection)
-    ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
-    plan = executor.migration_plan(ours)
-    return [migration.name for migration, _ in plan if migration.app_label == _APP]
+    loader = ThreadSafeLoader(connection)
+    graph, applied = loader.graph, loader.applied_migrations
+    leaves = (leaf for leaf in graph.leaf_nodes(_APP) if leaf not in applied)
+    plan = dict.fromkeys(node for leaf in leaves for node in graph.forwards_plan(leaf))
+    return [name for app, name in plan if app == _APP and (app, name) not in applied]
 
 
 def require_schema(alias: str | None = None) -> None:
