@@ -62,12 +62,13 @@ def test_the_health_check_reports_cut_off_processes_and_their_return(through, pr
         return " ".join(map(str, read_health(connection, quick_settings).problems))
 
     proxy.lighten()
-    maintenance, worker = through.maintenance(), through.worker()
+    # A claim that has already passed the proxy could take a job from the worker's own queue.
+    maintenance, worker = through.maintenance(), through.worker("--queues", "mail")
     wait_until(lambda: not problems(), "all is well")
 
     proxy.darken()
     job = quick.enqueue()
-    wait_until(lambda: "no workers" in problems(), "the problem is reported")
+    wait_until(lambda: "no workers are running" in problems(), "the problem is reported")
     wait_until(lambda: "maintenance process" in problems(), "the problem is reported")
 
     proxy.lighten()
