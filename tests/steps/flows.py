@@ -41,7 +41,8 @@ GRACE = 2
 
 
 def _outlast_cancellation(context: JobContext) -> None:
-    get_job(context.id).cancel()
+    while not get_job(context.id).cancel():
+        time.sleep(0.05)
     while not context.is_cancelled:
         time.sleep(0.05)
     time.sleep(2 * GRACE)

@@ -36,7 +36,8 @@ from .selection import find_batches, retry_locked, wanted_ids, within_reach
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 
-#: Seconds that a cancellation waits for a redrive, and between its tries.
+#: Seconds that a cancellation waits for a locked job, for a redrive, and between its tries.
+_LOCK_TIMEOUT: Final = 1.0
 _REDRIVE_TIMEOUT: Final = 10.0
 _PAUSE: Final = 0.05
 
@@ -79,7 +80,7 @@ def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: st
     wanted = wanted_ids(ids)
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
-    answers = _outlast_redrives(
+    answers = _outlast_locks(
         within_reach(actor, wanted),
         lambda missing: _cancel(actor, dict.fromkeys(missing, cause), text, reason),
     )
@@ -97,19 +98,19 @@ def _report(wanted: Iterable[JobId], answers: dict[JobId, CancelledJob]) -> Canc
     )
 
 
-def _outlast_redrives(
+def _outlast_locks(
     ids: list[JobId], change: Callable[[list[JobId]], list[CancelledJob]]
 ) -> dict[JobId, CancelledJob]:
-    """Cancel jobs, and try again for the dependents that an open redrive is bringing back.
+    """Cancel jobs, and try again for those that a claim, a heartbeat or a redrive has locked.
 
     This polls, because the caller's transaction may hold row locks and must not wait for more.
     """
-    answers = retry_locked(ids, change)
-    deadline = monotonic() + _REDRIVE_TIMEOUT
+    answers, started = retry_locked(ids, change), monotonic()
     while missed := set(ids) - answers.keys():
         contended = find_contended(get_connection(), missed)
         answers |= retry_locked(list(contended), change)
-        if not any(contended.values()) or monotonic() > deadline:
+        timeout = _REDRIVE_TIMEOUT if any(contended.values()) else _LOCK_TIMEOUT
+        if contended.keys() <= answers.keys() or monotonic() - started > timeout:
             break
         sleep(_PAUSE)
     return answers

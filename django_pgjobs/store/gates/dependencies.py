@@ -248,7 +248,7 @@ def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | No
 
 
 def find_contended(connection: Executor, ids: Iterable[int]) -> dict[JobId, bool]:
-    """Map dependents to whether a redrive is open. See sql/dependencies/find_contended.sql."""
+    """Map missed jobs to whether to await a redrive. See sql/dependencies/find_contended.sql."""
     return dict(run(connection, "dependencies/find_contended", {"ids": bigints(ids)}))
 
 
