@@ -102,6 +102,7 @@ CASES = {
     Kind.UNRESPONSIVE_WORKER: (None, lambda site: lose_worker(f"b:{JobWorker.objects.count()}:x")),
     Kind.OVERDUE_JOBS: (None, lambda site: factories.scheduled_job(due_in=-20 * MINUTE)),
     Kind.SNOOZING: (None, lambda site: rows.snoozing()),
+    Kind.INTERRUPTED: (None, lambda site: rows.interrupted()),
     Kind.STALLED_BATCH: (None, lambda site: rows.snoozing(times=1, batch_id=rows.old_batch().pk)),
     Kind.DEADLOCK: (None, deadlock),
     Kind.MISNAMED_MESSAGE: (None, misnamed),

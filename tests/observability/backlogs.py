@@ -137,6 +137,13 @@ def snoozing(*, times=10, since=2 * LONG_AGO, **fields):
     return job
 
 
+def interrupted(*, times=10, **fields):
+    meta = {"outages": {"requeued": times}}
+    return factories.waiting_job(
+        "retryable", due_in=timedelta(minutes=1), started_at=ago(), claims=20, meta=meta, **fields
+    )
+
+
 def suspended(**fields):
     return factories.waiting_job(
         "retryable", due_in=timedelta(days=9), started_at=ago(), claims=1, **fields

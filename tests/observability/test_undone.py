@@ -26,6 +26,7 @@ from .backlogs import (
     blocked,
     cancelled_by,
     expired,
+    interrupted,
     line_up,
     old_batch,
     problems_of,
@@ -146,6 +147,17 @@ class TestASnoozingJob:
 
     def test_is_explained_with_its_count_and_age(self, site):
         assert "12 times in 40 min" in why(snoozing(times=12))
+
+
+def test_a_job_that_workers_keep_requeuing_is_one_problem_with_its_dependents(site, settings):
+    interrupted(times=9)
+    assert tree_of(site) == []
+
+    blocked(f"job {interrupted(job_name='export').pk}")
+    assert tree_of(site) == [("interrupted", ["blocked"])]
+
+    settings.PGJOBS = {"EXPECTED_WAITS": ["export"]}
+    assert tree_of(site) == []
 
 
 def test_a_deadlock_through_a_batch_and_a_group_is_one_problem(site):

@@ -83,6 +83,7 @@ class Kind(StrEnum):
     LATE_QUEUE = "late_queue"
     STALLED_BATCH = "stalled_batch"
     SNOOZING = "snoozing"
+    INTERRUPTED = "interrupted"
     EXPIRED_JOBS = "expired_jobs"
     CANCELLED_DEPENDENTS = "cancelled_dependents"
     LATE_SCHEDULE = "late_schedule"

@@ -25,6 +25,9 @@ from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, 
 _SNOOZES: Final = 10
 _TARGETS: Final = 5
 
+#: A job is reported when workers have interrupted it this often.
+_INTERRUPTIONS: Final = 10
+
 #: How many blocked jobs in a row to follow from a wait, and how many deadlocks to report.
 _DEPTH: Final = 10
 _DEADLOCKS_AT_MOST: Final = 20
@@ -32,9 +35,10 @@ _DEADLOCKS_AT_MOST: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class Stalls:
-    """The jobs that snooze or wait without an end in sight. Each deadlock is a cycle of jobs."""
+    """The jobs that snooze, restart or wait without end. Each deadlock is a cycle of jobs."""
 
     snoozing: list[undone.SnoozingJobs]
+    interrupted: list[undone.InterruptedJobs]
     unread: list[undone.UnreadMessage]
     deadlocks: list[list[Blocker]]
 
@@ -44,9 +48,11 @@ def read_stalls(connection: Executor, now: datetime, expected: Collection[str]) 
     snoozing = undone.list_snoozing_jobs(
         connection, snoozes=_SNOOZES, walked=ROWS_AT_MOST, since=now - USUAL_WITHIN
     )
+    requeued = undone.list_interrupted_jobs(connection, times=_INTERRUPTIONS, walked=ROWS_AT_MOST)
     unread = undone.list_unread_messages(connection, walked=COUNT_AT_MOST, limit=ROWS_AT_MOST)
     return Stalls(
         [one for one in snoozing if one.job_name not in expected],
+        [one for one in requeued if one.job_name not in expected],
         [one for one in unread if one.job_name not in expected],
         list(_find_cycles(_read_wait_graph(connection))),
     )
@@ -100,6 +106,9 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
             # The work behind a snoozing job is late much sooner, so its alert has named the job.
             told = next((one.key for one in others if one.job_id in jobs.ids), "")
             problems.append(replace(_snoozing_problem(jobs), cause=told))
+    for requeued in stalls.interrupted:
+        problems.append(_interrupted_problem(requeued))
+        causes |= dict.fromkeys(requeued.ids, problems[-1].key)
     linked = (replace(one, cause=one.cause or causes.get(one.job_id, "")) for one in others)
     return [*linked, *problems]
 
@@ -162,6 +171,25 @@ def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
         name=jobs.job_name,
         job_id=jobs.ids[0],
         age=jobs.age,
+        size=len(jobs.ids),
+    )
+
+
+def _interrupted_problem(jobs: undone.InterruptedJobs) -> Problem:
+    text = ngettext(
+        "%(jobs)s %(name)s job keeps being interrupted: #%(id)d.",
+        "%(jobs)s %(name)s jobs keep being interrupted, such as #%(id)d.",
+        len(jobs.ids),
+    )
+    count = counted(len(jobs.ids), has_more=jobs.has_more)
+    return describe(
+        text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
+        _("Check whether the job makes its worker restart. If it is just long, save a cursor."),
+        kind=Kind.INTERRUPTED,
+        key=key_of(Kind.INTERRUPTED, jobs.job_name),
+        subject=Subject.BLOCKING_JOB,
+        name=jobs.job_name,
+        job_id=jobs.ids[0],
         size=len(jobs.ids),
     )
 

@@ -61,6 +61,15 @@ class SnoozingJobs:
 
 
 @dataclass(frozen=True, slots=True)
+class InterruptedJobs:
+    """Jobs that workers keep requeuing before they can finish."""
+
+    job_name: str
+    ids: list[JobId]
+    has_more: bool
+
+
+@dataclass(frozen=True, slots=True)
 class LongWait:
     """A workflow that waits for a job or a batch, whose dependents would wait at ``gate``."""
 
@@ -119,6 +128,14 @@ def list_snoozing_jobs(
     if params["started"] is None:
         return []
     return fetch_rows(connection, "observe/list_snoozing_jobs", params, SnoozingJobs)
+
+
+def list_interrupted_jobs(
+    connection: Executor, *, times: int, walked: int
+) -> list[InterruptedJobs]:
+    """Return the jobs that keep being requeued. See sql/observe/list_interrupted_jobs.sql."""
+    params = {"times": times, "walked": walked}
+    return fetch_rows(connection, "observe/list_interrupted_jobs", params, InterruptedJobs)
 
 
 def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
