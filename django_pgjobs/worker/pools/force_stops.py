@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from ...exceptions import JobInterrupted
 from ..attempts import Attempt
 from ..run.ends import end
+from ..run.executors import cancel_calls
 from ..run.leftovers import leftovers_ended
 from ..run.reporting import log
 from .pool import Pool
@@ -45,6 +46,7 @@ class ForceStops:
             stack = pool.inspect(first).stack
             pool.force_stop(first)
         self.after_stop(first)
+        cancel_calls(first.running)
         if attempt.is_lost:
             message = "job force stopped: id=%s name=%s pool=%s. Its stack:\n%s"
             log(logging.WARNING, message, job.id, job.job_name, attempt.pool, stack)

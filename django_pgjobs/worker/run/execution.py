@@ -51,6 +51,7 @@ from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Deadline, DeadlineWatch, explain_timeout
 from .endings import classify, for_newer_code
 from .ends import asend_signals, decide, decide_own, end, send_signals, success
+from .executors import track_calls
 from .exits import is_success, track_rollbacks
 from .halts import end_calls
 from .handler_call import acall, call
@@ -83,6 +84,7 @@ class _Driver:
 
     def __post_init__(self) -> None:
         track_programs()
+        track_calls()
         if has_exact_outcomes():
             track_rollbacks()
 

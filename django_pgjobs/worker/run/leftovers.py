@@ -1,4 +1,4 @@
-"""End what an attempt alone holds: its programs, asyncio tasks, queries and transactions.
+"""End what an attempt alone holds: its programs, tasks, queued calls, queries and transactions.
 
 Every early end of an attempt goes through ``leftovers_ended``, whether its handler has returned or
 not. What other jobs can use keeps running: see sharing.py.
@@ -17,6 +17,7 @@ from typing import Any, Final
 from ...definitions.attempts.context import JobContext
 from ..watchdog import run_aside
 from .connection_cleanup import cut_off
+from .executors import cancel_late_calls
 from .origins import fence, started_by
 from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
 from .reporting import errors_logged, log_aside
@@ -44,6 +45,7 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
             _cancel_tasks(job)
             cut_off(job)
             kill_programs(job)
+            cancel_late_calls(job)
 
 
 def end_leftovers(job: JobContext) -> None:

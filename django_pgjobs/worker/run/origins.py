@@ -1,4 +1,4 @@
-"""Which attempt has started a program or an asyncio task, and whether its code is fenced.
+"""Which attempt has started a program, a task or a call, and whether its code is fenced.
 
 Attempts share a process, so this is noted at the start.
 """
@@ -52,7 +52,7 @@ class Origin:
         return _is_fenced(job, self.branch)
 
 
-#: The origin of each program and task that was started in an attempt.
+#: The origin of each program, task and executor call that was started in an attempt.
 origins: Final = WeakKeyDictionary[Any, Origin]()
 
 #: The processes that a ``ProcessPoolExecutor`` has started in an attempt.

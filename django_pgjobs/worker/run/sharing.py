@@ -1,4 +1,4 @@
-"""Find the programs, asyncio tasks and threads that other jobs can use.
+"""Find the programs, asyncio tasks, futures and threads that other jobs can use.
 
 The job that starts one need not be its only user: a module's executor or connection pool starts
 them on first use. But another job can only use what it can reach. So this follows references as
@@ -13,6 +13,7 @@ import io
 import sys
 import threading
 from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import Future, ProcessPoolExecutor
 from contextvars import Context
 from multiprocessing.process import BaseProcess
 from subprocess import Popen
@@ -42,12 +43,14 @@ _BOOKKEEPERS: Final = (
 _OPAQUE: Final = (FrameType, Context, JobContext, asyncio.AbstractEventLoop)
 _OPAQUE_NAMES: Final = (
     "asgiref.current_thread_executor.",
+    "concurrent.futures.process._WorkItem",
     "concurrent.futures.thread._WorkItem",
     "django_pgjobs.worker.",
 )
 
 _PIPES: Final = (io.FileIO, io.BufferedReader, io.BufferedWriter, io.TextIOWrapper)
-_RESOURCES: Final = (Popen, BaseProcess, asyncio.Task, threading.Thread, *_PIPES)
+_PROGRAMS: Final = (Popen, BaseProcess, ProcessPoolExecutor)
+_RESOURCES: Final = (*_PROGRAMS, asyncio.Task, Future, threading.Thread, *_PIPES)
 _NOTABLE: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
 
 #: How many objects to expand in one call, during which no other thread runs.

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from ..attempts import Attempt
 from ..watchdog import run_aside
 from .deadlines import Deadline, DeadlineWatch
+from .executors import cancel_late_calls
 from .programs import kill_programs, waits_ended
 
 
@@ -28,8 +29,9 @@ class SlotTimer:
             is_wanted=lambda: not self._attempt.running._is_cut_short,
             around=lambda thread_id: waits_ended(self._attempt.running),
             afterwards=(
-                # This frees a handler that only waits for a program.
+                # These free a handler that only waits for a program or an executor.
                 (grace / 2, lambda: run_aside(kill_programs, self._attempt.running)),
+                (grace / 2, lambda: run_aside(cancel_late_calls, self._attempt.running)),
                 (grace, lambda: run_aside(on_overdue, self._attempt)),
             ),
         )

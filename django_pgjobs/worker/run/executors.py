@@ -1,0 +1,62 @@
+"""Track the calls that handlers submit to executors, and cancel those that have not started.
+
+They would run beside the retry. An executor may serve other jobs, so it is left running.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from concurrent.futures import Executor, Future, ProcessPoolExecutor, ThreadPoolExecutor
+from functools import wraps
+from typing import Any, Final
+from weakref import WeakKeyDictionary
+
+from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.timeouts import has_timed_out
+from ..process_changes import once, patch
+from .origins import Origin, origins, started_by
+from .reporting import errors_logged, log_aside
+from .sharing import find_shared
+
+#: The ``id()`` of the ``ProcessPoolExecutor`` that has each of these calls.
+_process_pools: Final = WeakKeyDictionary[Future[Any], int]()
+
+
+@once
+def track_calls() -> None:
+    """Note the attempt of each call that is submitted from now on."""
+    for kind in (ThreadPoolExecutor, ProcessPoolExecutor):
+        patch(kind, "submit", _tracked(kind.submit))
+
+
+def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:
+    @wraps(submit)
+    def tracked(executor: Executor, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        future = submit(executor, *args, **kwargs)
+        if (job := running_job()) is not None:
+            if isinstance(executor, ProcessPoolExecutor):
+                _process_pools[future] = id(executor)
+            origins[future] = Origin(job.id, job._fence_token)
+        return future
+
+    return tracked
+
+
+def cancel_late_calls(job: JobContext) -> None:
+    """Like ``cancel_calls``, if the attempt has timed out and can't complete its job."""
+    if has_timed_out(job) and not job._keeps_partial_work:
+        cancel_calls(job)
+
+
+def cancel_calls(job: JobContext) -> None:
+    """Cancel an attempt's queued calls, unless other jobs can wait for them. Never raises."""
+    with errors_logged("Could not cancel the queued calls of an attempt"):
+        queued = [one for one in started_by(job, Future) if not (one.running() or one.done())]
+        shared = find_shared(job) if queued else {}
+        # An attempt's own processes are killed instead. On Python 3.11, their executor would
+        # then crash on a cancelled call, and never fail the others.
+        own = (one for one in queued if one not in _process_pools or _process_pools[one] in shared)
+        if count := sum(one.cancel() for one in own if id(one) not in shared):
+            message = "cancelled the queued calls of an interrupted job: id=%s name=%s calls=%s"
+            log_aside(logging.WARNING, message, job.id, job.name, count)
