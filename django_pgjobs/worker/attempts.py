@@ -51,7 +51,7 @@ class Attempt:
         report: Reports the attempt, given what was recorded.
         scope: The variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
-        is_withdrawn: A limit was exhausted after its admission, so its pool must requeue it.
+        is_withdrawn: It must not start, as under an exhausted limit, so its pool requeues it.
         start_by: When the first job of its call expires, if the call had to wait for a slot.
         lock: Guards the phase, the outcome and the unsent signals.
     """

@@ -175,7 +175,7 @@ class Capacity:
 
     An ordinary claim cannot choose among the jobs of its queue. So a queue has room only if
     every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
-    here. While an operator has drained the worker (``is_draining``), no queue has room.
+    here. While the worker is drained or about to restart (``is_draining``), no queue has room.
     """
 
     def __init__(

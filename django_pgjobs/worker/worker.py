@@ -48,6 +48,9 @@ logger = logging.getLogger("django_pgjobs.worker")
 #: Seconds that a stopping worker allows for recording the last outcomes.
 _LAST_WRITE_TIMEOUT: Final = 10.0
 
+#: Seconds that running jobs get to finish before a worker with stuck threads begins to stop.
+_RESTART_WITHIN: Final = 600.0
+
 #: The most jobs that one line of the log names.
 _JOBS_NAMED: Final = 20
 
@@ -104,6 +107,7 @@ class Worker:
         self._found_empty: Counter[Feed] = Counter()
         self._stopping = threading.Event()
         self._stop_reason: StopReason | None = None
+        self._restart_by: float | None = None
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[StopReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
@@ -139,7 +143,8 @@ class Worker:
             registry=registry,
             worker_id=self.worker_id,
             random=self._random,
-            on_stuck=lambda: self._stops.put(StopReason.STUCK),
+            on_stuck_threads=self._plan_restart,
+            on_stuck_loop=lambda: self._stops.put(StopReason.STUCK),
             on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
             may_start=self._may_start,
         )
@@ -220,6 +225,8 @@ class Worker:
         # After a hang this stays, so that the liveness probe fails even if the exit hangs too.
         vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
         while True:
+            if self._restart_by and not (_until(self._restart_by) and self._unfinished()):
+                self._stops.put(StopReason.STUCK)
             with suppress(Empty):
                 reason = self._stops.get(timeout=CHECK_EVERY)
                 vital_loops.remove(own)
@@ -238,6 +245,22 @@ class Worker:
                         stack_of_thread(detector.thread.ident),
                     )
                     return StopReason.STUCK
+
+    def _plan_restart(self) -> None:
+        """Stop claiming. The running jobs aren't told, so that they finish their work."""
+        with self._turns.changed:
+            if self._restart_by or self.is_stopping:
+                return
+            self._capacity.is_draining = True
+            self._restart_by = monotonic() + _RESTART_WITHIN
+        for attempt in (unfinished := self._unfinished()):
+            attempt.is_withdrawn = True
+        self._wake_claimers()
+        message = "too many threads are stuck, restarting within %.0f s, after these: jobs=%s %s"
+        log_aside(logging.ERROR, message, _RESTART_WITHIN, len(unfinished), _named(unfinished))
+
+    def _unfinished(self) -> list[Attempt]:
+        return [one for feed in self._feeds for one in feed.in_flight.all() if not one.has_ended]
 
     def _start(self) -> None:
         if self._extension:
@@ -282,7 +305,7 @@ class Worker:
                 self._drained_by.add(feed)
             else:
                 self._drained_by.discard(feed)
-            if self._capacity.is_draining is bool(self._drained_by):
+            if self._restart_by or self._capacity.is_draining is bool(self._drained_by):
                 return
             self._capacity.is_draining = is_drained
         # The claimers withdraw their idle marks right away, so that no job waits for this worker.
@@ -304,8 +327,7 @@ class Worker:
         end(self._pools.begin_drain())
         if self._extension:
             self._extension.worker_stopping()
-        in_flight = (attempt for feed in self._feeds for attempt in feed.in_flight.all())
-        if running := [attempt for attempt in in_flight if not attempt.has_ended]:
+        if running := self._unfinished():
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
             log_aside(logging.INFO, message, _until(deadline), len(running), _named(running))
         for feed in self._feeds:

@@ -392,7 +392,7 @@ def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
     worker = SteppedWorker(spare=True)
     pools = worker._pools._pools
     pools[SPARE]._abandoned.add(1)
-    StuckHandlers(pools, worker.stop)._check(pools[SPARE])
+    StuckHandlers(pools, worker.stop, worker.stop)._check(pools[SPARE])
 
     assert not worker.is_stopping
 

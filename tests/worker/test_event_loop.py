@@ -44,6 +44,7 @@ class Loop:
         self.stopping = threading.Event()
         self.overdue = SimpleQueue()
         self.stuck = SimpleQueue()
+        self.has_stuck_threads = threading.Event()
         self._outcomes = SimpleQueue()
         execution = AsyncExecution(registry=self.registry)
         self.pool = LoopPool(
@@ -54,6 +55,7 @@ class Loop:
             longest_block=timedelta(seconds=patience),
             on_overdue=self.overdue.put,
             on_stuck=self.stuck.put,
+            on_stuck_threads=self.has_stuck_threads.set,
         )
         self.pool.start()
 

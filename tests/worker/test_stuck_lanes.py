@@ -193,10 +193,10 @@ def test_an_abandoned_thread_closes_its_connection(loop, calls):
 @pytest.mark.slow
 def test_too_many_abandoned_threads_stop_the_worker(loop, calls):
     for _ in range(MAX_ABANDONED + 1):
-        assert loop.stuck.empty()
+        assert not loop.has_stuck_threads.is_set()
         cancel(loop, calls.submit(loop)[0])
         loop.run(healthy)
     # The pool counts them only while jobs are running.
     calls.submit(loop)
 
-    assert loop.stuck.get(timeout=PATIENCE) is None
+    assert loop.has_stuck_threads.wait(PATIENCE)

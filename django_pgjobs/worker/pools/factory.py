@@ -32,7 +32,8 @@ class PoolDependencies:
 
     Attributes:
         random: The source of jitter.
-        on_stuck: Called when a pool is permanently stuck.
+        on_stuck_threads: Called when too many abandoned handlers or calls keep running.
+        on_stuck_loop: Called when the event loop has died or stays blocked.
         on_exhaustion: Called when a handler in the worker's own process raises MemoryError.
         may_start: Backpressure. Waits up to the given seconds, and returns whether another
             handler may start. See finish/reports.py.
@@ -42,7 +43,8 @@ class PoolDependencies:
     registry: Registry
     worker_id: WorkerId
     random: Random
-    on_stuck: Callable[[], None]
+    on_stuck_threads: Callable[[], None]
+    on_stuck_loop: Callable[[], None]
     on_exhaustion: Callable[[], None]
     may_start: Callable[[float], bool]
 
@@ -51,7 +53,7 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     """Build a pool for each of ``loads``, by pool name. The async and spare ones are optional."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
-    stuck = StuckHandlers(unkillable, needs.on_stuck)
+    stuck = StuckHandlers(unkillable, needs.on_stuck_threads, needs.on_stuck_loop)
     pools: dict[str, Pool] = {}
     for name in loads.keys() & {THREADS, SPARE}:
         pools[name] = unkillable[name] = thread_pool(loads[name], needs, watch, stuck.abandon)
@@ -135,5 +137,6 @@ def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool
         longest_block=needs.settings.lease_duration,
         on_overdue=stuck.abandon,
         on_stuck=stuck.note_stuck_loop,
+        on_stuck_threads=needs.on_stuck_threads,
         may_start=needs.may_start,
     )

@@ -49,8 +49,8 @@ class LoopPool:
         longest_block: How long a handler may block the loop.
         on_overdue: Called with an attempt whose handler is still running after the grace period.
         on_stuck: Called once when the loop has been blocked for too long, with the attempt that
-            blocks it, if known. Also called, with None, if the loop dies or too many
-            ORM threads have been abandoned.
+            blocks it, if known. Also called, with None, if the loop dies.
+        on_stuck_threads: Called when too many ORM threads have been abandoned.
         may_start: See ``PoolDependencies``.
     """
 
@@ -64,12 +64,14 @@ class LoopPool:
         longest_block: timedelta,
         on_overdue: Callable[[Attempt], None],
         on_stuck: Callable[[Attempt | None], None],
+        on_stuck_threads: Callable[[], None],
         may_start: Callable[[float], bool] = lambda timeout: True,
     ) -> None:
         self.size = size
         self._may_start = may_start
         self._work = work
         self._on_stuck = on_stuck
+        self._on_stuck_threads = on_stuck_threads
         self._lanes = [Lane() for _ in range(threads)]
         self._turns: Iterator[Lane] | None = None
         self._waiting: deque[Attempt] = deque()
@@ -204,7 +206,7 @@ class LoopPool:
             lane.replace_if_stuck(self._is_over)
         if not self._is_stuck and sum(lane.abandoned for lane in self._lanes) > MAX_ABANDONED:
             self._is_stuck = True
-            self._on_stuck(None)
+            self._on_stuck_threads()
             log_aside(logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker")
         for attempt, (task, _) in list(self._running.items()):
             if task.done():

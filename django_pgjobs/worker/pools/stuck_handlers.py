@@ -50,11 +50,13 @@ class StuckHandlers:
     """Ends the attempts of stuck handlers, and reports a pool that is no longer usable.
 
     Attributes:
-        on_stuck: Called when more than half of a pool, or the event loop itself, is stuck.
+        on_stuck_threads: Called when more than half of a pool is stuck.
+        on_stuck_loop: Called when the event loop itself is.
     """
 
     pools: Mapping[str, Unkillable]
-    on_stuck: Callable[[], None]
+    on_stuck_threads: Callable[[], None]
+    on_stuck_loop: Callable[[], None]
 
     def abandon(self, attempt: Attempt, reason: str = "kept running after its timeout") -> None:
         """End an attempt as timed out, unless its handler has finished in the meantime."""
@@ -93,7 +95,7 @@ class StuckHandlers:
         size = self.pools[THREADS].size if pool is self.pools.get(SPARE) else pool.size
         while pool.stuck > size // 2:
             if monotonic() > deadline:
-                self.on_stuck()
+                self.on_stuck_threads()
                 return
             sleep(0.01)
 
@@ -102,4 +104,4 @@ class StuckHandlers:
         if attempt is not None:
             reason = "blocked the event loop for a full lease duration"
             run_aside(self.abandon, attempt, reason, within=5.0)
-        self.on_stuck()
+        self.on_stuck_loop()
