@@ -29,8 +29,8 @@ from ..observability.status.problems import Kind, Problem
 from .alert import Alert
 from .growth import Growth, parts_of
 
-#: The times of the diagram, in intervals. The first one outlasts a restart during a deploy.
-_BEGIN_AFTER: Final = 3
+#: The times of the diagram, in intervals. The first one outlasts a deploy or a switchover.
+BEGIN_AFTER: Final = 3
 _END_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
 _END_RELAPSE_AFTER: Final = 90
@@ -146,7 +146,7 @@ class Ledger:
     def resume(self, now: datetime, interval: timedelta) -> None:
         """Forget the problems without an alert from before an outage, which may have ended."""
         for key, one in list(self.incidents.items()):
-            if not one.alert and now - one.seen_at > _BEGIN_AFTER * interval:
+            if not one.alert and now - one.seen_at > BEGIN_AFTER * interval:
                 del self.incidents[key]
 
     def _watch(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> None:
@@ -175,7 +175,7 @@ class Ledger:
             one.seen_at < now and (key in one.symptoms or problem.kind in _BACKLOGS)
             for one in self.incidents.values()
         )
-        return age >= (_BEGIN_AFTER + (_END_AFTER if is_aftermath else 0)) * interval
+        return age >= (BEGIN_AFTER + (_END_AFTER if is_aftermath else 0)) * interval
 
     def _escalate(
         self, problems: Sequence[Problem], now: datetime, interval: timedelta
@@ -282,7 +282,7 @@ def _follow(
     text, detail = _redacted(main)
     if main.size > incident.peak:
         incident.peak, incident.alert = main.size, dataclasses.replace(incident.alert, text=text)
-    if growth.worse_at is None or now - growth.worse_at < _BEGIN_AFTER * interval:
+    if growth.worse_at is None or now - growth.worse_at < BEGIN_AFTER * interval:
         return []
     sentences = [_("This problem has worsened since the last alert.")]
     if largest_first[0] is not main:

@@ -1,7 +1,8 @@
 """Report an outage of the database, during which processes can't use it to agree on a sender.
 
-The alert is sent by the process that held the lease when the outage began. There may be none, so
-a process that runs maintenance and has never reached the database sends one too, after a while.
+The alert is sent by the process that held the lease when the outage began. It waits as long as for
+any other problem, unless it has to exit first. There may be no holder, so a process that runs
+maintenance and has never reached the database sends an alert too, after a while.
 
 The recovery is sent by the same process, or by the next on its host; see outage_file.py. A
 container's replacement has neither, so the holder stores the id of its next alert in advance. If
@@ -19,7 +20,7 @@ from uuid import uuid4
 from ..conf import PgJobsSettings
 from ..observability.status.problems import Problem
 from .alert import Alert
-from .ledger import Ledger
+from .ledger import BEGIN_AFTER, Ledger
 from .outage_file import OutageFile
 
 #: A database may start after its workers. They check twice per interval.
@@ -48,6 +49,8 @@ class Outages:
         #: An outage whose alert was another process's to send, and when it ended.
         self._witnessed: Problem | None = None
         self._ended_at: float | None = None
+        #: An outage whose alert is this process's to send, if it lasts.
+        self._pending: Problem | None = None
 
     @property
     def awaits_holder(self) -> bool:
@@ -63,15 +66,25 @@ class Outages:
         elif not self.ledger.incidents:
             self._witnessed = problem
         self._ended_at = None
-        is_due = is_holder or (self._reports_at_startup and failures >= _FAILURES_AT_STARTUP)
-        # The holder reports even if the file is taken, as it may be by a hung process.
-        if self.ledger.incidents or (is_due and self._file.claim()) or is_holder:
+        is_due = self._reports_at_startup and failures >= _FAILURES_AT_STARTUP
+        if self.ledger.incidents or (is_due and self._file.claim()):
             return self._note([problem])
-        return []
+        self._pending = problem if is_holder else None
+        has_lasted = (problem.age or timedelta(0)) >= BEGIN_AFTER * self._settings.alert_interval
+        return self.report_pending() if has_lasted else []
+
+    def report_pending(self) -> list[Alert]:
+        """As the lease's holder, stop waiting to see if the current outage lasts."""
+        problem, self._pending = self._pending, None
+        if problem is None:
+            return []
+        # The holder reports even if the file is taken, as it may be by a hung process.
+        self._file.claim()
+        return self._note([problem])
 
     def note_success(self, term: timedelta) -> list[Alert]:
         """Record that a check has reached the database, whose lease lasts for ``term``."""
-        self._reports_at_startup = False
+        self._reports_at_startup, self._pending = False, None
         self._ended_at = self._ended_at or monotonic()
         # By then, a process that died in the outage has lost the lease.
         if self._adopt() or self._since_end() > 3 * term:

@@ -129,6 +129,11 @@ class Watcher:
 
     def resign(self) -> None:
         """Record the last deliveries, and let another process take over at once."""
+        # A worker exits when an outage outlasts its leases, and no other process would report it.
+        if alerts := self._outages.report_pending():
+            _log(alerts)
+            for courier in self._couriers.values():
+                courier.deliver(self._outages.ledger.deliveries)
         wait([one.call for one in self._couriers.values() if one.call], _LAST_DELIVERY)
         self._save_outages()
         self._outages.close()

@@ -76,6 +76,34 @@ def test_a_replacement_resolves_the_alert(start, connection, received, hosts, fa
     assert_resolved_once(others, received)
 
 
+def test_a_switchover_sends_no_alert(start, connection, received, settings):
+    # The outage can't last three of these.
+    settings.PGJOBS = {**settings.PGJOBS, "ALERT_INTERVAL": timedelta(minutes=5)}
+    holder, standby = start("a"), start("b")
+    holder.step()
+    with outage(connection):
+        for watcher in [holder, standby] * 3:
+            watcher.step()
+    for watcher in [standby, holder] * 2:
+        watcher.step()
+    for watcher in [holder, standby]:
+        watcher.resign()
+
+    assert received == []
+
+
+def test_a_holder_that_exits_in_an_outage_does_not_wait(start, connection, received, settings):
+    settings.PGJOBS = {**settings.PGJOBS, "ALERT_INTERVAL": timedelta(minutes=5)}
+    holder = start("a")
+    holder.step()
+    with outage(connection):
+        for _ in range(2):
+            holder.step()
+        holder.resign()
+
+    assert [one.kind for one in wait_until(lambda: received, "it arrives")] == ["unavailable"]
+
+
 def test_a_standby_leaves_the_recovery_to_a_living_holder(start, connection, received):
     holder, standby = start("a"), start("b")
     holder.step()
