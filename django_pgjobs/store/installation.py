@@ -6,6 +6,7 @@ differ in a restored dump, and the address differs in a restored snapshot.
 
 from __future__ import annotations
 
+import os
 from datetime import UTC, datetime
 from functools import lru_cache
 from hashlib import sha256
@@ -27,7 +28,7 @@ class Installation(NamedTuple):
     """A shard's ids, in hexadecimal digits. Each also covers the server's ids of our tables.
 
     Attributes:
-        routes: one for each address in the settings, starting with the one that answered.
+        routes: one for each configured address, in their order, which a failover doesn't change.
         server: the same through any route, until the server restarts. A copy has another.
     """
 
@@ -42,7 +43,10 @@ def read_installation(alias: str, *, fresh: bool = False) -> Installation:
         psycopg.Error: the server can't be reached, or has no job tables.
     """
     entry = connections[alias].settings_dict
-    hosts, ports = (entry[key] or entry["OPTIONS"].get(key.lower()) for key in ("HOST", "PORT"))
+    hosts, ports = (
+        entry[key] or entry["OPTIONS"].get(key.lower()) or os.environ.get(f"PG{key}")
+        for key in ("HOST", "PORT")
+    )
     read = _read.__wrapped__ if fresh else _read
     return read(alias, hosts or "", str(ports or ""), entry["NAME"], datetime.now(UTC).date())
 
@@ -52,8 +56,15 @@ def _read(alias: str, hosts: str, ports: str, *cache_key: object) -> Installatio
     with connect_beside(alias) as connection:
         tables, _, started = identify_tables(connection).rpartition("/")
         host, port = connection.info.host, str(connection.info.port)
-    addresses = [(host, port), *zip(hosts.split(","), cycle(ports.split(",")))]
-    routes = [_hash(f"{one or host}:{number or port}/{tables}") for one, number in addresses]
+        # Only libpq knows the addresses in a service file.
+        known = connection.info.get_parameters()
+    hosts, ports = hosts or known.get("host", ""), ports or known.get("port", "")
+    listed = zip(hosts.split(","), cycle(ports.split(",")))
+    addresses = [f"{one or host}:{number or port}" for one, number in listed]
+    if f"{host}:{port}" not in addresses:
+        # A custom backend has chosen the address, so a copy may have the same settings.
+        addresses = [f"{host}:{port}"]
+    routes = [_hash(f"{address}/{tables}") for address in addresses]
     return Installation(routes, _hash(f"{started}/{tables}")[:_SERVER_DIGITS])
 
 
