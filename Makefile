@@ -98,7 +98,7 @@ plans: $(READY) ## write the migration for the database functions that have chan
 	$(BIN)/python -m tools.plans
 
 ### Long searches (CONTRIBUTING.md says which to run after which change)
-.PHONY: model combinations replays explore interruptions outages chaos kills soak brokers tour old-bugs
+.PHONY: model combinations replays explore interruptions outages chaos kills failover soak brokers tour old-bugs
 
 model: $(READY) ## compare the queue's rules with their model: make model SEED="1 2"
 	$(BIN)/python -m tests.model --seed $(SEED)
@@ -124,6 +124,9 @@ chaos: $(READY) ## break everything at once: make chaos SECONDS=45 SEED=1
 
 kills: $(READY) ## kill a worker every second: make kills JOBS=100000 SECONDS=60
 	$(BIN)/python -m tests.chaos --kill $(JOBS) --seconds $(SECONDS)
+
+failover: $(READY) ## switch over and kill the primary of a Patroni cluster, under load
+	$(BIN)/python -m tests.failover
 
 soak: $(READY) ## run three million mixed jobs, and fail if the worker's memory keeps growing
 	$(BIN)/python -m tests.soak

@@ -71,7 +71,7 @@ def find_program(name: str, packages: Sequence[str]) -> tuple[str, dict[str, str
     program = shutil.which(name, path=path)
     if program is None:
         tree = _fetched(name, packages)
-        program = str(tree / "usr/sbin" / name)
+        program = str(next(tree.glob(f"usr/*bin/{name}")))
         libraries = {str(path.parent) for path in tree.glob("usr/lib/**/lib*.so.*")}
         environment["LD_LIBRARY_PATH"] = os.pathsep.join(libraries)
     done = subprocess.run(

@@ -59,12 +59,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             flood=options.flood,
             upgrade_from=options.upgrade_from,
         )
-    for name, figure in verdict.figures.items():
-        print(f"  {name}: {figure}")
-    for problem in verdict.problems:
-        print(f"BROKEN: {problem}")
-    print(f"{len(verdict.problems)} promises broken; logs and ledger in {folder}")
-    return 1 if verdict.problems else 0
+    return verdict.report(folder)
 
 
 if __name__ == "__main__":

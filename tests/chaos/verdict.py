@@ -72,6 +72,15 @@ class Verdict:
     problems: list[str] = field(default_factory=list)
     figures: dict[str, Any] = field(default_factory=dict)
 
+    def report(self, folder: Path) -> int:
+        """Print the result of the run whose logs are in ``folder``, and return its exit code."""
+        for name, figure in self.figures.items():
+            print(f"  {name}: {figure}")
+        for problem in self.problems:
+            print(f"BROKEN: {problem}")
+        print(f"{len(self.problems)} promises broken; logs and ledger in {folder}")
+        return 1 if self.problems else 0
+
 
 def judge(
     site: Site, *, cancelled: Iterable[tuple[int, int, int]] = (), touched: Collection[int] = ()
