@@ -267,6 +267,25 @@ def test_the_newest_defaults_are_recommended_without_failing(connection, setting
     assert ('"DEFAULTS": "0.7"' in out.getvalue()) == (version != "0.7")
 
 
+@pytest.mark.slow
+def test_two_phase_commit_is_recommended_on_citus_without_failing(connection):
+    def mentions_the_remedy():
+        out = io.StringIO()
+        call_command("pgjobs_doctor", "--skip=autovacuum,timeouts,connections", stdout=out)
+        return "citus_add_local_table_to_metadata" in out.getvalue()
+
+    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
+    assert not mentions_the_remedy()
+
+    # The test server has no Citus.
+    rename = "UPDATE pg_extension SET extname = %s WHERE extname = %s"
+    connection.execute(rename, ["citus", "plpgsql"])
+    try:
+        assert mentions_the_remedy()
+    finally:
+        connection.execute(rename, ["plpgsql", "citus"])
+
+
 @pytest.fixture
 def operator(connection, monkeypatch):
     """Run commands as a role with the permissions of ``pgjobs_roles --admin``; return its name."""

@@ -25,6 +25,7 @@ from ...store.maintenance.database_state import (
     inspect_server,
     inspect_tables,
 )
+from ...store.monitoring.server import has_citus
 from ...suggestions import suggest
 from ..options import Many
 from ..shard_command import ShardCommand
@@ -36,6 +37,12 @@ NOT_EXAMINED: Final = 2
 _USE_NEWEST_DEFAULTS: Final = (
     f'Set "DEFAULTS": "{NEWEST}" in PGJOBS for the recommended settings, such as a timeout for '
     "every job. The settings reference lists what it changes, and what to check first."
+)
+_FORCE_TWO_PHASE_COMMIT: Final = (
+    "This database uses Citus, which commits a write to one other node separately from the job "
+    "tables. A crash in between can lose a job, or repeat an atomic job's write. To force a "
+    "two-phase commit, also write to a table that you have added with "
+    'citus_add_local_table_to_metadata(). See "Patroni, Citus and hosted databases" in the docs.'
 )
 
 
@@ -55,14 +62,14 @@ class Command(ShardCommand):
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
-        checks = _examine(get_settings())
+        checks, tips = _examine(get_settings())
         unknown = set(options["skip"]) - {check.id for check in checks}
         if unknown and checks[-1].id != INCOMPLETE:
             hint = suggest(min(unknown), [check.id for check in checks])
             raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)
         checks = [check for check in checks if check.id not in options["skip"]]
         # Not findings, because a healthy site's exit code must stay 0 after an upgrade.
-        tips = [] if get_settings().defaults == NEWEST else [_USE_NEWEST_DEFAULTS]
+        tips += [] if get_settings().defaults == NEWEST else [_USE_NEWEST_DEFAULTS]
         if options["json"]:
             self.stdout.write(json.dumps(as_dict(checks) | {"tips": tips}, indent=2))
         else:
@@ -80,13 +87,15 @@ class Command(ShardCommand):
                 self.stdout.write(indent(_text_of(finding), "     "))
 
 
-def _examine(settings: PgJobsSettings) -> list[Check]:
+def _examine(settings: PgJobsSettings) -> tuple[list[Check], list[str]]:
+    """Return the checks, and the tips that depend on the database."""
     try:
         require_usable_schema(settings.database)
         with connect(
             settings.database, "pgjobs doctor", SessionOptions.from_settings(settings)
         ) as connection:
-            return [check_writes(connection), *_run_checks(connection, settings)]
+            tips = [_FORCE_TWO_PHASE_COMMIT] if has_citus(connection) else []
+            return [check_writes(connection), *_run_checks(connection, settings)], tips
     except CommandError as error:
         raise CommandError(str(error), returncode=NOT_EXAMINED) from None
     except psycopg.Error as error:

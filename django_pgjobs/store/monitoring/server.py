@@ -92,6 +92,11 @@ def read_server_mode(connection: Executor) -> ServerMode:
     return mode
 
 
+def has_citus(connection: Executor) -> bool:
+    """Return whether the database has the Citus extension. See sql/observe/has_citus.sql."""
+    return bool(fetch_value(connection, "observe/has_citus", {}))
+
+
 def list_clock_stalls(connection: Executor) -> list[ClockStall]:
     """Return what is waiting for the clock. See sql/observe/list_clock_stalls.sql."""
     params = {"since": read_now(connection) + _LEAST_JUMP, "sampled": _SAMPLED}
