@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import sys
 import textwrap
-from importlib import invalidate_caches
+from importlib import import_module, invalidate_caches
 
 import pytest
+from django.core.checks import run_checks
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 
@@ -15,7 +16,7 @@ from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_schedules
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import UnknownJob
+from django_pgjobs.exceptions import DuplicateJobName, InvalidSchedule, UnknownJob
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
 from tests.settings import TASKS_FRAMEWORK
@@ -226,3 +227,49 @@ def test_a_moved_task_runs_its_waiting_jobs(deploy, backend):
     assert [run.name.partition("@")[0] for run in run_jobs()] == ["bakery.tasks.knead"]
     waiting.refresh()
     assert waiting.return_value == "kneaded"
+
+
+DIGEST = """
+from django_pgjobs import job, schedule
+from tests.app.jobs import noop
+
+@job(cron="@daily")
+def digest(): pass
+
+schedule(noop, cron="@daily", name="shared")
+"""
+
+
+@pytest.fixture
+def second_path(deploy, tmp_path, monkeypatch):
+    """Make the app importable as ``apps.bakery`` too."""
+    (root := tmp_path / "root").mkdir()
+    (root / "apps").symlink_to(tmp_path)
+    monkeypatch.syspath_prepend(root)
+    yield
+    for name in [name for name in sys.modules if name.partition(".")[0] == "apps"]:
+        del sys.modules[name]
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize("module", ["jobs", "tasks"])
+def test_a_module_that_is_imported_by_two_paths_has_its_schedules_once(
+    deploy, second_path, module
+):
+    deploy(**{module: DIGEST}, urls=f"import apps.bakery.{module}\nurlpatterns = []")
+
+    (warning,) = run_checks(tags=["urls"])
+    synchronize(registry)
+
+    assert warning.id == "pgjobs.W013"
+    assert f"as bakery.{module} and as apps.bakery.{module}" in warning.msg
+    assert sorted(active()) == [f"bakery.{module}.digest", "shared"]
+    assert f"apps.bakery.{module}.digest" in registry
+
+
+@pytest.mark.parametrize("text", [NIGHTLY, DIGEST.replace("schedule(noop", "schedule(digest")])
+def test_a_name_that_a_second_path_takes_again_is_explained(deploy, second_path, text):
+    deploy(jobs=text)
+
+    with pytest.raises((DuplicateJobName, InvalidSchedule), match=r"only as bakery\.jobs"):
+        import_module("apps.bakery.jobs")

@@ -9,10 +9,12 @@ from importlib.util import find_spec
 from typing import Any
 
 from django.apps import apps
+from django.conf import settings as django_settings
 from django.core.checks import CheckMessage, Error, Tags, Warning, register
 from django.core.exceptions import ImproperlyConfigured
 from django.core.files.storage import storages
 from django.db import connections, router
+from django.urls import get_resolver
 from django.utils.module_loading import import_string
 
 from ..celery.moving import checks as celery_checks
@@ -96,6 +98,25 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
             registry if has_cron_in_tasks_modules() else registry.peek_definitions()
         )
         if is_wrapped(definition)
+    ]
+
+
+@register(Tags.urls)
+def check_import_paths(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of a job module that is imported by two paths, which usually happens in a view."""
+    if getattr(django_settings, "ROOT_URLCONF", None):
+        _ = get_resolver().urlconf_module
+    if has_cron_in_tasks_modules():
+        registry.discover()
+    return [
+        Warning(
+            f"One file is imported as {usual} and as {copy}, so its jobs have two names, which "
+            f"share no unique keys or concurrency. Only the schedules of {usual} are used.",
+            hint=f"Import it only as {usual}. If jobs are waiting under the other name, add that "
+            "to former_names.",
+            id="pgjobs.W013",
+        )
+        for copy, usual in sorted(registry.peek_copies().items())
     ]
 
 

@@ -18,6 +18,7 @@ from ..store.gates.hooks import DeclaredHook
 from ..suggestions import nearest
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
+from .import_paths import find_copies
 from .schedules.declaration import Schedule
 
 _RENAME: Final = "Rename one of them with @job(name=…)."
@@ -54,6 +55,8 @@ class Registry:
         self._schedules: dict[tuple[str, int], Schedule] = {}
         # The module and thread that made each declaration, by job name or schedule key.
         self._origins: dict[str | tuple[str, int], tuple[str, int]] = {}
+        # All modules that declared a schedule.
+        self._declarers: dict[tuple[str, int], set[str]] = {}
         self._failures: list[FailedImport] | None = None
         self._discovering: set[int] = set()
 
@@ -118,6 +121,7 @@ class Registry:
         for name in definition.names:
             known = self._definitions.get(name)
             if known is not None and not _is_same_again(known, definition):
+                _check_paths(DuplicateJobName, known.function.__module__)
                 is_current = name == known.name == definition.name
                 raise DuplicateJobName(
                     f"Two functions are declared as job {name!r}: {_location(known)} and "
@@ -132,12 +136,15 @@ class Registry:
         """Register ``schedule``. Raise InvalidSchedule if a different one has the same key."""
         known = self._schedules.get(schedule.key)
         if known is not None and known != schedule:
+            _check_paths(InvalidSchedule, *self._declarers.get(schedule.key, ()))
             raise InvalidSchedule(
                 f"Two schedules are named {schedule.name!r}: one for {known.job_name} and one for "
                 f"{schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
+        self._origins[schedule.key] = origin = _origin()
+        earlier = self._declarers.get(schedule.key, ()) if known else ()
+        self._declarers[schedule.key] = {*earlier, origin[0]}
         self._schedules[schedule.key] = schedule
-        self._origins[schedule.key] = _origin()
 
     @property
     def schedules(self) -> list[Schedule]:
@@ -147,7 +154,17 @@ class Registry:
 
     def peek_schedules(self) -> list[Schedule]:
         """Like ``schedules``, but never import anything."""
-        return list(self._schedules.values())
+        copies = self.peek_copies().keys()
+        return [
+            one
+            for key, one in self._schedules.copy().items()
+            if not copies >= self._declarers.get(key, {""})
+        ]
+
+    def peek_copies(self) -> dict[str, str]:
+        """Map the modules that were imported by a second path to their usual names."""
+        modules = {module for module, _ in self._origins.copy().values()}
+        return find_copies(modules.union(*self._declarers.copy().values()))
 
     def peek_definitions(self) -> list[JobDefinition]:
         """Like iterating, but never import anything."""
@@ -312,6 +329,12 @@ def _origin() -> tuple[str, int]:
             return name, get_ident()
         frame = frame.f_back
     return "__main__", get_ident()
+
+
+def _check_paths(error: type[Exception], *modules: str) -> None:
+    """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
+    for copy, usual in find_copies([*modules, _origin()[0]]).items():
+        raise error(f"One file is imported as {usual} and as {copy}. Import it only as {usual}.")
 
 
 def _is_same_again(known: JobDefinition, definition: JobDefinition) -> bool:
