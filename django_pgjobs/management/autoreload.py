@@ -7,6 +7,7 @@
                               └──> the old code keeps running until the next change
 
 Like ``runserver``, it uses Django's ``StatReloader`` to poll the files of all imported modules.
+It adds the job modules that are missing or have failed to import.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Final
 
+from django.apps import AppConfig, apps
 from django.utils.autoreload import StatReloader, autoreload_started, file_changed
 
 from ..worker.process_changes import undo_with
@@ -50,6 +52,13 @@ class Watch(StatReloader):
         super().__init__()
         self._changed: list[str] = []
 
+    def snapshot_files(self) -> Iterator[tuple[Path, float]]:
+        """Give a missing job module a time too, because Django ignores a file when it is new."""
+        yield from super().snapshot_files()
+        for app in apps.get_app_configs():
+            for path in _unimported_files(app):
+                yield path, path.stat().st_mtime if path.exists() else 0
+
     def notify_file_changed(self, path: str | os.PathLike[str]) -> None:
         """Collect a file, unless a receiver has handled it, as Django does with templates."""
         answers = file_changed.send(sender=self, file_path=path)
@@ -71,6 +80,15 @@ class Watch(StatReloader):
             except Exception:
                 # A signal receiver raised, or modules were being imported during the scan.
                 logger.exception("Could not check the code for changes, will retry")
+
+
+def _unimported_files(app: AppConfig) -> Iterator[Path]:
+    for name in ("jobs", "tasks"):
+        if f"{app.name}.{name}" not in sys.modules:
+            folder = Path(app.path).resolve()
+            paths = [folder / f"{name}.py", folder / name / "__init__.py"]
+            # If its import has failed, the mistake may be in another module.
+            yield from folder.rglob("*.py") if any(map(Path.exists, paths)) else paths
 
 
 class Reloader:

@@ -51,6 +51,8 @@ def start_liveness(file: Path | None = None) -> None:
         CommandError: the file isn't writable.
     """
     if file is not None:
+        # A handler may change the working directory.
+        file = file.absolute()
         try:
             file.touch()
         except OSError as error:

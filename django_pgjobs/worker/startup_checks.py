@@ -17,7 +17,8 @@ from django.conf import settings as django_settings
 from django.db import DatabaseError, connections
 
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
-from ..conf import PgJobsSettings
+from ..conf import PgJobsSettings, get_settings
+from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
 from ..store.connections.poolers import is_direct
@@ -29,6 +30,7 @@ from .checkups import Checkup
 from .monkey_patches import adapt_to_patches, warn_of_patches
 from .options import WorkerOptions, connections_needed
 from .outages import describe
+from .pools.pool import pools_wanted
 from .role_checks import check_roles
 from .run.legacy_results import has_legacy_results
 from .run.pool_sizes import warn_of_small_pools
@@ -74,6 +76,7 @@ class StartupChecks:
         if self.celery_tasks is None:
             warn_of_patches()
             warn_of_small_pools(self.options, registry)
+            _warn_of_unused_limits(self.options.pool)
         for settings in reached:
             run_aside(self._check_database, settings, within=_LONGEST_CHECK)
 
@@ -99,6 +102,17 @@ class StartupChecks:
         # The answer is cached, so that no job has to wait for it.
         has_legacy_results(settings.database)
         check_schedules(settings.database, syncs=self.may_sync and django_settings.DEBUG)
+
+
+def _warn_of_unused_limits(default_pool: str) -> None:
+    for key in ("PROCESS_MAX_JOBS", "PROCESS_MAX_MEMORY_BYTES"):
+        is_set = getattr(get_settings(), key.lower())
+        if is_set and PROCESSES not in {default_pool, *pools_wanted(registry, default_pool)}:
+            logger.warning(
+                "PGJOBS[%r] has no effect, because no job uses the process pool. Declare jobs "
+                "with pool='processes', or start the worker with --pool processes.",
+                key,
+            )
 
 
 def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:

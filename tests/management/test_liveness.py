@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from dataclasses import dataclass, field
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,8 @@ from django_pgjobs.maintenance.service import Report
 from django_pgjobs.management import liveness
 from django_pgjobs.management.liveness import LivenessReporter, run_maintenance
 from django_pgjobs.store.connections.sessions import Session
+from django_pgjobs.worker.process_changes import temporary_changes
+from tests.fix_workers import wait_until
 
 #: Enough checks without progress for a loop to count as stalled.
 CHECKS = 1_000
@@ -66,3 +69,16 @@ def test_liveness_reports_stop_while_maintenance_hangs(service, tmp_path, caplog
     service.gate.set()
     assert service.has_begun.acquire(timeout=20)
     assert lives()
+
+
+def test_a_relative_file_stays_alive_after_a_change_of_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(liveness, "CHECK_EVERY", 0.01)
+    (tmp_path / "elsewhere").mkdir()
+
+    with temporary_changes():
+        liveness.start_liveness(Path("alive"))
+        monkeypatch.chdir("elsewhere")
+        for _ in range(2):
+            (tmp_path / "alive").unlink()
+            wait_until((tmp_path / "alive").exists, "the file is touched")
