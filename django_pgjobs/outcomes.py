@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Any, Final, cast
 
 from .conf import LONGEST_DURATION
-from .parsing import Duration, parse_duration, short_repr
+from .parsing import Duration, from_numpy, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -52,7 +52,7 @@ def _warn_if_duration(reason: Duration) -> None:
 
 
 class Snooze(Exception):
-    """Run the job again after ``delay`` (0 to 36,525 days), without counting the attempt."""
+    """Run the job again after ``delay`` (at most 36,525 days), without counting the attempt."""
 
     def __init__(self, delay: Duration) -> None:
         self.delay = checked_delay(delay)
@@ -124,11 +124,11 @@ def suspension_in(error: BaseException | None) -> Suspended | None:
 
 def checked_delay(value: Duration, name: str = "delay") -> timedelta:
     """Return a duration as a timedelta, or raise TypeError or ValueError, which use ``name``."""
+    value = from_numpy(value)
     if isinstance(value, bool) or not isinstance(value, timedelta | int | float | Decimal | str):
         raise TypeError(f"{name} must be a timedelta, seconds or text, not {short_repr(value)}.")
-    delay = parse_duration(value)
-    if delay < timedelta(0):
-        raise ValueError(f"{name} must not be negative, but is {delay!r}.")
+    # A negative delay was computed from a time that has passed.
+    delay = max(parse_duration(value), timedelta(0))
     if delay > LONGEST_DURATION:
         # Adding it to the server's clock could overflow, and the outcome would not be recorded.
         raise ValueError(f"{name} must be at most 36525 days, but is {delay!r}.")

@@ -29,8 +29,7 @@ def test_a_delay_is_a_timedelta_of_zero_or_more(make):
     assert make(timedelta(0)).delay == timedelta(0)
     with pytest.raises(TypeError, match=r"delay .*timedelta.*True"):
         make(True)
-    with pytest.raises(ValueError, match=r"delay .*negative"):
-        make(-MINUTE)
+    assert make(-MINUTE).delay == timedelta(0)
 
 
 @pytest.mark.parametrize(

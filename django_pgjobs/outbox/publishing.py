@@ -9,6 +9,7 @@ from django.utils import timezone
 
 from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
+from ..parsing import from_numpy
 from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
@@ -93,7 +94,7 @@ def new_event(
 
 def _as_text(key: object) -> object:
     """Convert a primary key to a string, which CloudEvents and the brokers require."""
-    return str(key) if isinstance(key, int | UUID) else key
+    return str(key) if isinstance(from_numpy(key), int | UUID) else key
 
 
 def _other_host(target: Target | AsyncTarget, address: str) -> str | None:

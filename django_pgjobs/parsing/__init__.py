@@ -11,7 +11,7 @@ from .durations import Duration, convert_durations, parse_duration
 from .errors import ParseError, short_repr
 from .json_text import parse_json
 from .lists import parse_id, parse_ids, parse_list
-from .plain_values import make_plain, plain, plain_label
+from .plain_values import from_numpy, make_plain, plain, plain_label
 from .retry_after import parse_retry_after
 from .scalars import parse_boolean, parse_decimal, parse_integer, parse_size
 
@@ -19,6 +19,7 @@ __all__ = [
     "Duration",
     "ParseError",
     "convert_durations",
+    "from_numpy",
     "from_project_time",
     "make_plain",
     "parse_boolean",

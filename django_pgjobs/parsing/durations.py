@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Final, TypeAlias
 
 from .errors import ParseError, clean_text, gettext_noop
+from .plain_values import from_numpy
 from .scalars import NUMBER, parse_decimal
 
 logger = logging.getLogger("django_pgjobs")
@@ -53,6 +54,7 @@ def parse_duration(value: object) -> timedelta:
     """Read a duration, which may be zero or negative. A number without a unit means seconds."""
     if isinstance(value, timedelta):
         return value
+    value = from_numpy(value)
     try:
         if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
             seconds = parse_decimal(value)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from .errors import ParseError, clean_text, gettext_noop, unquote
+from .plain_values import from_numpy
 
 #: Ids are bigints.
 _ID_LIMIT: Final = 2**63
@@ -38,7 +39,7 @@ def parse_list(value: object, *, spaces: bool = False) -> list[str]:
 
 def parse_id(value: object) -> int:
     """Read one id, such as ``1317``, ``"#1317"``, ``"job 1317"``, ``"id=1317"`` or ``"1,317"``."""
-    number = value
+    number = from_numpy(value)
     if isinstance(value, str):
         text = _LABEL.sub("", _unwrap(clean_text(value).rstrip(".,;: ")), count=2)
         if _THOUSANDS.fullmatch(text):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import fields
 from decimal import Decimal
 from typing import Any
@@ -9,11 +10,19 @@ from typing import Any
 from django.utils.functional import LazyObject, Promise
 
 
+def from_numpy(value: Any) -> Any:
+    """Return one of NumPy's numbers or booleans as a built-in type, and other values unchanged."""
+    is_numpy = issubclass(type(value), getattr(sys.modules.get("numpy"), "generic", ()))
+    # Its durations are integers too, but their unit would be lost.
+    return value.item() if is_numpy and value.dtype.kind in "biuf" else value
+
+
 def plain(value: Any) -> Any:
     """Return a string or a number as a built-in type. Other values are left to validation.
 
     Lazy text is left too: a name or a key must not depend on the active language.
     """
+    value = from_numpy(value)
     if isinstance(value, bool) or not isinstance(value, (str, int, Decimal)):
         return value
     if isinstance(value, LazyObject):

@@ -12,7 +12,7 @@ from django.db import connections, transaction
 from ..conf import get_settings
 from ..definitions.steps.values import Owner, encode_limited, is_encrypted, name_problem
 from ..exceptions import InvalidPayload
-from ..parsing import short_repr
+from ..parsing import from_numpy, short_repr
 from ..shards import ask_for, on_shard
 from ..store.steps import find_recipient, insert_message, resume_jobs
 from .transactions import check_transactions
@@ -45,6 +45,7 @@ def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
     """Validate and encode a message, or raise InvalidPayload."""
     if problem := name_problem(name):
         raise InvalidPayload(problem)
+    key = from_numpy(key)
     if key == "" or isinstance(key, bool) or not isinstance(key, str | int | UUID | None):
         raise InvalidPayload(
             f"The key of a message must be text, an integer or a UUID, not {short_repr(key)}."

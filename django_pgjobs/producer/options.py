@@ -144,6 +144,9 @@ class EnqueueOptions:
             value = getattr(self, name)
             if value is not None and not isinstance(value, timedelta | datetime):
                 object.__setattr__(self, name, _read_time(name, value))
+        if isinstance(self.delay, timedelta):
+            # A negative delay was computed from a time that has passed.
+            object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
         for problem in _problems(self):
             raise InvalidOption(problem)
 
@@ -250,7 +253,7 @@ def _dependencies(name: str, value: Any) -> tuple[Dependency, ...]:
 
 
 def _dependency(name: str, parent: Any) -> Dependency:
-    parent_id = parent.id if isinstance(parent, EnqueuedJob | Batch) else parent
+    parent_id = parent.id if isinstance(parent, EnqueuedJob | Batch) else plain(parent)
     if type(parent_id) is not int or parent_id not in _IDS:
         raise InvalidOption(
             f"{name} takes the result of enqueue() or enqueue_batch(), a job id, or a list of "
@@ -303,10 +306,8 @@ def _time_problems(options: EnqueueOptions) -> list[str]:
     delay, at, expires = options.delay, options.at, options.expires
     if delay is not None and at is not None:
         problems.append("Pass either delay or at, not both.")
-    if delay is not None and not (
-        isinstance(delay, timedelta) and timedelta(0) <= delay <= LONGEST_DURATION
-    ):
-        problems.append(f"delay must be a duration of 0 to 36525 days, not {short_repr(delay)}.")
+    if delay is not None and not (isinstance(delay, timedelta) and delay <= LONGEST_DURATION):
+        problems.append(f"delay must be a duration up to 36525 days, not {short_repr(delay)}.")
     if at is not None:
         problems += _instant_problems("at", at, "a datetime")
     if isinstance(expires, timedelta):

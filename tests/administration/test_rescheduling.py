@@ -103,7 +103,7 @@ def test_a_limit_that_opened_in_the_meantime_is_checked_again(tables):
     ("options", "problem"),
     [
         ({"at": datetime(2030, 1, 1), "delay": HOUR}, r"delay.* at\b|\bat .*delay"),
-        ({"delay": -HOUR}, "delay .*36525"),
+        ({"delay": 10**6 * HOUR}, "delay .*36525"),
         ({"at": "soon"}, "at: .*'soon'"),
     ],
     ids=["both", "past", "text"],

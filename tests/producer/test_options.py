@@ -46,7 +46,7 @@ def test_an_option_within_its_bounds_is_accepted(changes):
     ("changes", "pattern"),
     [
         ({"delay": timedelta(1), "at": NOON}, r"\bdelay\b.*\bat\b.*both"),
-        ({"delay": timedelta(microseconds=-1)}, "^delay .* 36525 .*days=-1,"),
+        ({"delay": timedelta(days=36526)}, "^delay .* 36525 .*days=36526"),
         ({"delay": timedelta.max}, "^delay .* 36525 .*days=999999999"),
         ({"delay": True}, "^delay: True"),
         ({"at": "noon"}, "^at: 'noon'"),
@@ -123,3 +123,8 @@ def test_a_naive_datetime_is_accepted_without_time_zone_support(settings):
     settings.TIME_ZONE = "Europe/Berlin"
 
     assert aware(NOON) == datetime(2026, 7, 1, 10, tzinfo=UTC)
+
+
+@pytest.mark.parametrize("delay", [timedelta(hours=-1), -0.5, "-5 min"])
+def test_a_negative_delay_is_no_delay(delay):
+    assert EnqueueOptions().changed(delay=delay).delay == timedelta(0)

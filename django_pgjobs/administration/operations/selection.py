@@ -11,6 +11,7 @@ from django.db import connections
 
 from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
+from ...parsing import from_numpy
 from ...shards import noting_outage, shards_in_reach
 from ...store.administer import (
     AffectedJob,
@@ -43,7 +44,7 @@ def wanted_ids(ids: Iterable[int]) -> list[JobId]:
     Raises:
         OperationError: an id isn't a positive integer.
     """
-    wanted = list(dict.fromkeys(ids))
+    wanted = list(dict.fromkeys(map(from_numpy, ids)))
     for job_id in wanted:
         if not is_id(job_id):
             raise OperationError(f"A job id must be a positive integer, not {job_id!r}.")

@@ -18,7 +18,7 @@ from django.utils.datastructures import MultiValueDict
 from django.utils.functional import LazyObject, Promise
 
 from ...exceptions import InvalidPayload
-from ...parsing import short_repr
+from ...parsing import from_numpy, short_repr
 
 #: Maximum nesting depth.
 MAX_DEPTH: Final = 64
@@ -126,6 +126,7 @@ def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
 
 
 def _plain_key(key: Any, path: Path) -> str | int:
+    key = from_numpy(key)
     if isinstance(key, int) and not isinstance(key, bool):
         return int(to_json(key, path))
     text = to_json(key, path) if isinstance(key, str | Promise) else None
@@ -232,6 +233,8 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
         return _encode_lazy_text
     if isinstance(value, Enum):
         return _encode_member
+    if type(from_numpy(value)) in {bool, int, float}:
+        return lambda number, path: to_json(from_numpy(number), path)
     # A subclass is stored as its base class: json ignores overridden methods.
     # The classes are those of the table, because freezegun replaces this module's names.
     for base, encoder in _ENCODERS.items():

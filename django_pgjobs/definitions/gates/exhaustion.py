@@ -32,12 +32,13 @@ class LimitExhausted(Snooze):
     ) -> None:
         if not isinstance(limit, Limit | str):
             raise TypeError(f"limit must be a Limit or its name, not {short_repr(limit)}.")
+        retry_after = plain(retry_after)
         if isinstance(retry_after, bool) or not isinstance(retry_after, _TYPES):
             raise TypeError(
                 "retry_after must be a duration, a datetime or the value of a Retry-After header, "
                 f"not a {type(retry_after).__name__}."
             )
-        delay = parse_retry_after(plain(retry_after))
+        delay = parse_retry_after(retry_after)
         super().__init__(_DEFAULT if delay is None else max(delay, _SHORTEST))
         self.limit_name: str = limit.name if isinstance(limit, Limit) else plain(limit)
         seconds = self.delay.total_seconds()
