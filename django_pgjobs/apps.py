@@ -46,6 +46,7 @@ class PgJobsConfig(AppConfig):
         from .definitions import discovery  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
+        from .producer import web_requests  # noqa: F401, PLC0415
 
         if _uses_tasks():
             # Importing it tells workers how to find django.tasks tasks.

@@ -142,7 +142,7 @@ def _refuse_batch(job: object) -> None:
 
 
 def _sign(view: str, job: EnqueuedJob | Batch | int | str, expires: Duration) -> str:
-    subject = [isinstance(job, Batch), parse_id(job if isinstance(job, int | str) else job.id)]
+    subject = [isinstance(job, Batch), parse_id(getattr(job, "id", job))]
     seconds = int(parse_duration(expires).total_seconds())
     token = signing.dumps([*subject, seconds], salt=_SALT.format(view=view))
     try:
@@ -196,10 +196,10 @@ def _show_progress(request: HttpRequest, shown: ShownProgress) -> HttpResponse:
     if request.get_preferred_type(["text/html", "application/json"]) == "application/json":
         response = JsonResponse(asdict(shown))
     else:
-        reloads = request.GET.get("reload") != "0"
-        url = request.path if reloads else f"{request.path}?reload=0"
+        reload = request.GET.get("reload")
+        url = request.path + (f"?reload={reload}" if reload in {"0", "user"} else "")
         response = render(request, "pgjobs/progress.html", {"progress": shown, "url": url})
-        if shown.has_ended and not reloads:
+        if shown.has_ended and reload == "0":
             response["HX-Trigger"] = "pgjobs:finished"
         elif shown.has_ended:
             # Both htmx and progress.js reload the page on this header, to show the result.

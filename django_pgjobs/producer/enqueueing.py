@@ -36,7 +36,7 @@ from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order, repeats_running_job
 from .mistakes import warn_if_absorbed
-from .next_runs import may_be_next_run
+from .next_runs import find_own_jobs, may_be_next_run, may_repeat_caller
 from .options import EnqueueOptions, aware
 from .privileges import has_insert_functions
 from .quotas import check_quotas
@@ -46,6 +46,7 @@ from .tenants import default_tenant
 from .unapplied import given_options, warn_if_dropped
 from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
+from .web_requests import note_enqueue
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 _DECLARED: Final = fields_of(DECLARED)
@@ -108,6 +109,7 @@ def new_job(
         make_unique(job, definition, options)
     job.given = given_options(options) if job.idempotency_key else None
     job.may_be_next_run = conf.unique_next_run and may_be_next_run(job, definition, arguments)
+    job.may_repeat_caller = job.idempotency_key is not None and may_repeat_caller(job, definition)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
@@ -147,7 +149,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
         django.db.OperationalError: a serialization failure. At REPEATABLE READ a key may be
             taken by a job that the transaction cannot see.
     """
-    if job.is_linked or job.key_policy or job.may_be_next_run:
+    if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
         # These need several statements in one transaction.
         return enqueue_all([job])[0]
     if not get_settings().shards:
@@ -184,6 +186,7 @@ def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
 
     The queries run inside ``scope``, and the project's span processors outside it.
     """
+    note_enqueue()
     if get_settings().tracing is None:
         with scope():
             return _insert_one(job)
@@ -244,8 +247,15 @@ def enqueue_or_find(
 
     The handles of ``reservations`` follow those of the jobs.
     """
+    note_enqueue()
+    connection = connections[get_settings().database]
+    if own := find_own_jobs(connection, prepared):
+        warn_if_absorbed((prepared[index], one.id) for index, one in own.items())
+        others = [job for index, job in enumerate(prepared) if index not in own]
+        rest = iter(enqueue_or_find(others, reservations))
+        return [*(own.get(index) or next(rest) for index in range(len(prepared))), *rest]
     if not prepared:
-        return enqueue_unique(connections[get_settings().database], reservations)
+        return enqueue_unique(connection, reservations)
     if get_settings().quotas and not any(map(is_correction, prepared)):
         check_quotas(prepared)
     return _enqueue_traced(prepared, reservations)

@@ -46,7 +46,7 @@ def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
         return
     for job, job_id in enqueued:
         policy = job.key_policy
-        if job_id == running.id and not (policy and policy.replaces):
+        if job_id == running.id and (policy is None or policy.if_started == "enqueue"):
             logger.warning(
                 "Job %d (%s) enqueued a job with its own unique key, so nothing was enqueued. "
                 "To run again later, raise Snooze(delay)%s.",
@@ -54,6 +54,6 @@ def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
                 job.job_name,
                 ""
                 if policy
-                else ", or enqueue with using(replace=True). See also UNIQUE_NEXT_RUN",
+                else ", or have the handler call using(replace=True). See also UNIQUE_NEXT_RUN",
             )
             return

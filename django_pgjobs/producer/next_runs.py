@@ -1,17 +1,18 @@
-"""``UNIQUE_NEXT_RUN``: a job is no duplicate of the next run that its handler enqueues.
+"""A job that enqueues its own key: as a side effect, which would loop, or as its next run.
 
-The two share the key. The next run supersedes nothing, so the job keeps its retries and steps.
+With ``UNIQUE_NEXT_RUN``, a job shares its key with the next run that its handler enqueues. That
+supersedes nothing, so the job keeps its retries and steps.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from inspect import currentframe
+from inspect import currentframe, unwrap
 from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final
@@ -22,13 +23,15 @@ from django.dispatch import Signal
 
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode, encode_payload
+from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.context import running_job
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidPayload
 from ..store.enqueue import NewJob
 from ..store.execute import FenceToken, JobId, WorkerId
 from ..store.finish import check_leases
-from ..store.keys import find_duplicates
+from ..store.keys import find_duplicates, match_keys
+from .enqueued import EnqueuedJob, handle_of
 from .former_names import aliases_of
 
 #: The modules that call signal receivers and commit hooks.
@@ -41,7 +44,7 @@ _awaited_in_hook: Final = ContextVar("pgjobs_awaited_in_hook", default=False)
 def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
     """Note whether a hook awaits the enqueue, whose thread can't see the coroutine's stack."""
     is_own = (caller := running_job()) is not None and caller.name in definition.names
-    if not (is_own and get_settings().unique_next_run and _is_side_effect(definition)):
+    if not (is_own and _is_side_effect(definition)):
         yield
         return
     token = _awaited_in_hook.set(True)
@@ -61,6 +64,42 @@ def may_be_next_run(job: NewJob, definition: JobDefinition, arguments: Mapping[s
     defaults = {name: one.default for name, one in definition.signature.parameters.items()}
     is_other_work = is_later or _differ(arguments, defaults | caller.arguments)
     return is_other_work and not (_awaited_in_hook.get() or _is_side_effect(definition))
+
+
+def may_repeat_caller(job: NewJob, definition: JobDefinition) -> bool:
+    """Return whether a hook enqueues the running job, and its key alone wouldn't prevent that.
+
+    Debounce and replace add a job, and an atomic job has freed its key when its commit hooks run.
+    """
+    if (caller := running_job()) is None or caller.name not in definition.names:
+        return False
+    policy = job.key_policy
+    if job.is_linked or not (policy or definition.atomic) or _defers_itself(definition):
+        return False
+    # A row that names the time of its next run asks for that run.
+    if job.scheduled_at and job.scheduled_at > datetime.now(UTC):
+        return False
+    if policy and (policy.if_started == "raise" or not policy.may_create):
+        return False
+    return _awaited_in_hook.get() or _is_side_effect(definition)
+
+
+def find_own_jobs(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> dict[int, EnqueuedJob]:
+    """Return the running jobs that some of ``jobs`` would repeat, by index."""
+    caller = running_job()
+    if caller is None or not (at := [i for i, job in enumerate(jobs) if job.may_repeat_caller]):
+        return {}
+    ids = [one.id for one in (caller.chunk if isinstance(caller, ChunkedJob) else [caller])]
+    found = match_keys(connection, [jobs[index] for index in at], ids)
+    return {at[n - 1]: handle_of(one, jobs[at[n - 1]], "found") for n, one in found.items()}
+
+
+def _defers_itself(definition: JobDefinition) -> bool:
+    """Return whether a handler may pass its own job to ``on_commit``, which leaves no frame."""
+    code = unwrap(definition.function).__code__
+    return {"on_commit", code.co_name} <= {*code.co_names, *code.co_freevars}
 
 
 def is_next_run(connection: BaseDatabaseWrapper, job: NewJob, holder_id: JobId) -> bool:

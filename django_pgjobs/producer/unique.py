@@ -95,7 +95,8 @@ def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> Ne
         warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
     if job.is_debounced and "idempotency_key" in (job.given or ()):
         warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
-    callback = replace(job, dependencies=(*job.dependencies, batch), may_be_next_run=False)
+    callback = replace(job, dependencies=(*job.dependencies, batch))
+    callback.may_be_next_run = callback.may_repeat_caller = False
     if job.idempotency_key:
         members = [replace(batch, parent_id=member_id) for member_id in member_ids]
         _key_by_parents(callback, [*job.dependencies, *(members or [batch])])

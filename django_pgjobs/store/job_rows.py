@@ -87,6 +87,8 @@ class NewJob:
     is_reservation: bool = False
     #: It is inserted even if the job that enqueues it holds its key.
     may_be_next_run: bool = False
+    #: It is a side effect of a running job, and isn't inserted if that job has its key.
+    may_repeat_caller: bool = False
     #: With a key, the options to warn about if they aren't applied.
     given: Mapping[str, Any] | None = field(default=None, repr=False)
 

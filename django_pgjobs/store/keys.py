@@ -188,6 +188,13 @@ def find_duplicates(
     return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
 
+def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> dict[int, JobId]:
+    """Return which of ``ids`` has each job's key, by position. See sql/keys/match_keys.sql."""
+    params = {**_keys_and_gates(jobs), "ids": bigints(ids)}
+    del params["job_names"]
+    return dict(run(connection, "keys/match_keys", params))
+
+
 def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     """Lock jobs without waiting; return those locked. See sql/keys/lock_duplicates.sql."""
     return fetch_values(connection, "keys/lock_duplicates", {"ids": bigints(ids)})

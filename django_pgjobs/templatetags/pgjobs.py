@@ -9,6 +9,7 @@ from django.core.exceptions import SynchronousOnlyOperation
 
 from ..exceptions import JobNotFound, ShardUnavailable
 from ..producer.enqueued import Batch, EnqueuedJob, get_job
+from ..producer.web_requests import has_enqueued
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
 register = template.Library()
@@ -22,8 +23,8 @@ def job_progress(
 ) -> dict[str, Any]:
     """Render a live progress bar: ``{% job_progress job %}``.
 
-    The page reloads when the work finishes. Nothing is rendered if the job no longer exists, or if
-    ``job`` is None, as with an empty model field.
+    The page reloads when the work finishes, unless that could repeat a POST or an enqueue. Nothing
+    is rendered if the job no longer exists, or if ``job`` is None, as with an empty model field.
 
     Args:
         context: the template context.
@@ -42,8 +43,9 @@ def job_progress(
     except ShardUnavailable:
         # The script polls through the outage.
         found, shown = job, ShownProgress("waiting")
-    url = progress_url(found) + ("" if reload else "?reload=0")
-    return {"progress": shown, "url": url, **_for_scripts(context)}
+    values = _for_scripts(context, job, is_live=not shown.has_ended)
+    query = values["reload_query"] if reload else "?reload=0"
+    return {"progress": shown, "url": progress_url(found) + query, **values}
 
 
 @register.inclusion_tag("pgjobs/output.html", takes_context=True)
@@ -61,17 +63,31 @@ def job_output(context: template.Context, job: EnqueuedJob | int | str | None) -
     except (SynchronousOnlyOperation, ShardUnavailable):
         # An async view renders in the event loop. In both cases, the script loads the text.
         output = None
-    return {"output": output, "url": output_url(job), **_for_scripts(context)}
+    values = _for_scripts(context, job, is_live=not (output and output.is_finished))
+    return {"output": output, "url": output_url(job), **values}
 
 
-def _for_scripts(context: template.Context) -> dict[str, Any]:
+def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> dict[str, Any]:
     request = getattr(context, "request", None) or context.get("request")
+    query = _reload_query(request, job)
+    if is_live and not query and hasattr(request, "_cache_update_cache"):
+        # Django's page cache would answer every reload with the unfinished job.
+        vars(request)["_cache_update_cache"] = False
     return {
-        "is_page_load": _is_page_load(request),
+        "reload_query": query,
+        "is_page_load": not query and _is_page_load(request),
         "refresh_every": REFRESH_EVERY,
         # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
     }
+
+
+def _reload_query(request: object, job: object) -> str:
+    """Return the parameter of a bar's URL that keeps a reload from repeating a side effect."""
+    if getattr(request, "method", None) in {"GET", "HEAD", None}:
+        return "?reload=0" if has_enqueued(request) or getattr(job, "created", False) else ""
+    # A script's POST isn't repeated with its page, unless the page sends it without the user.
+    return "?reload=0" if _is_page_load(request) else "?reload=user"
 
 
 def _is_page_load(request: object) -> bool:

@@ -12,6 +12,9 @@ from playwright.sync_api import expect
 
 from django_pgjobs import operations
 from django_pgjobs.definitions.arguments.encryption import new_key
+from tests.app.jobs import noop
+from tests.browser.test_progress_bars import LISTEN as LOG_FINISHED
+from tests.browser.test_progress_bars import finish
 from tests.fix_browser import TIMEOUT
 from tests.fix_workers import PATIENCE, wait_until
 from tests.programs import require_program
@@ -180,3 +183,16 @@ def test_events_arrive_while_the_job_runs_and_across_reconnects(deploy, tmp_path
     play(page.locator("output, [data-text]"), tmp_path, count=3)
     expect(page.locator("output[data-is-closed=true]")).to_have_count(2)
     expect(bars.locator("[data-state=done]")).to_have_count(2)
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_htmx_reloads_a_stale_page_once(visitor, libraries):
+    page, url = visitor.open("/host"), f"/status/{noop.enqueue().id}"
+    page.add_init_script(LOG_FINISHED)
+    stale = page.goto(url).text() + '<script src="/htmx.js"></script>'
+    page.route(f"**{url}", lambda route: route.fulfill(body=stale, content_type="text/html"))
+    page.route("**/htmx.js", lambda route: route.fulfill(path=libraries / "htmx.js"))
+    with page.expect_request(lambda request: "hx-request" in request.headers):
+        page.reload()
+
+    assert finish(page, 2) == "GET finished"

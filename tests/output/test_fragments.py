@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from asgiref.sync import async_to_sync
 from django.template import Context, RequestContext, Template
 
+from django_pgjobs.testing import run_jobs
+from tests.app.jobs import noop
+
 from .jobs import says
+from .repeats import ENQUEUES
 
 pytestmark = pytest.mark.django_db
 
@@ -13,7 +18,7 @@ TAGS = Template("{% load pgjobs %}{% job_output job %}{% job_progress job %}")
 
 
 def test_only_a_page_that_the_browser_loads_itself_refreshes_without_scripts(rf):
-    values = {"job": says.enqueue(words=[])}
+    values = {"job": says.enqueue(words=[]).id}
 
     def refreshes(headers):
         page = TAGS.render(RequestContext(rf.get("/", headers=headers), values))
@@ -25,3 +30,38 @@ def test_only_a_page_that_the_browser_loads_itself_refreshes_without_scripts(rf)
     for name in ("HX-Request", "Turbo-Frame", "X-Turbo-Request-Id", "X-Requested-With"):
         assert not refreshes({name: "1"})
     assert "http-equiv" not in TAGS.render(Context(values))
+
+
+def reloads(response):
+    """Return whether a page reloads itself with scripts, and without them."""
+    return '?reload=0"' not in response.text, "http-equiv" in response.text
+
+
+@pytest.mark.urls("tests.output.repeats")
+@pytest.mark.parametrize("way", ENQUEUES)
+def test_a_request_that_enqueued_is_never_repeated(client, way):
+    for send in (client.get, client.get, client.post):
+        assert reloads(send(f"/enqueue/{way}")) == (False, False)
+
+    status = f"/status/{noop.enqueue().id}"
+    assert reloads(client.get(status)) == (True, True)
+    assert reloads(client.post(status)) == (False, False)
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_an_enqueue_in_a_subtask_of_an_async_view_counts(client, async_client):
+    noop.using(idempotency_key="one").enqueue()
+
+    for get in (client.get, async_to_sync(async_client.get)):
+        assert reloads(get("/subtask")) == (False, False)
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_a_page_is_not_cached_before_its_job_has_finished(client):
+    url = f"/cached/{noop.enqueue().id}"
+    assert "max-age" not in client.get(url).get("Cache-Control", "")
+
+    run_jobs()
+
+    assert 'data-state="done"' in (response := client.get(url)).text
+    assert "max-age" in response["Cache-Control"]

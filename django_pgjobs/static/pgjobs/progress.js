@@ -1,5 +1,5 @@
 // Refreshes each progress bar once a second, and reloads the page when the job or batch finishes.
-// If the page uses htmx, htmx does this instead. This file runs once for each tag.
+// If the page uses htmx, htmx polls instead. This file runs once for each tag.
 
 (() => {
   // htmx restores its history from HTML, in which the refresh would take effect.
@@ -22,6 +22,32 @@
     bar.replaceWith(copy);
   }
 
+  // Returns whether the state is news to this tab. A page that still has the bar after its reload
+  // is stale, and must not reload again.
+  function changeState(bar, state) {
+    const key = `pgjobs ${location.pathname} ${bar.dataset.pgjobsUrl.split(":")[0]}`;
+    try {
+      const previous = sessionStorage.getItem(key);
+      sessionStorage.setItem(key, state);
+      return previous !== state;
+    } catch {
+      return performance.getEntriesByType("navigation")[0]?.type !== "reload";
+    }
+  }
+
+  function reloadOrFinish(bar, html) {
+    const isNew = changeState(bar, html.includes('data-state="done"') ? "done" : "failed");
+    const lacksUser = navigator.userActivation?.hasBeenActive === false;
+    if (isNew && !(lacksUser && bar.dataset.pgjobsUrl.endsWith("?reload=user"))) {
+      // If the page answered a POST, this turns its reload into a GET.
+      history.replaceState(history.state, "");
+      location.reload();
+    } else {
+      bar.dispatchEvent(new Event("pgjobs:finished", { bubbles: true }));
+      bar.outerHTML = html;
+    }
+  }
+
   async function update(bar) {
     const response = await fetch(bar.dataset.pgjobsUrl, {
       headers: { Accept: "text/html" },
@@ -31,8 +57,9 @@
     // The user may have moved on, to a page that must not be reloaded.
     if (!bar.isConnected) return;
     if (response.headers.has("HX-Refresh")) {
-      location.reload();
+      reloadOrFinish(bar, html);
     } else if (response.ok) {
+      changeState(bar, "unfinished");
       if (response.headers.get("HX-Trigger")?.includes("pgjobs:finished")) {
         bar.dispatchEvent(new Event("pgjobs:finished", { bubbles: true }));
       }
@@ -55,7 +82,10 @@
     // The events of a removed bar don't reach the document.
     const check = (event) => {
       if (isPermanent(detail.xhr.status)) stop(target);
-      if (!target.isConnected) event.preventDefault();
+      const hasEnded = detail.xhr.getAllResponseHeaders().includes("hx-refresh:");
+      if (hasEnded || !target.isConnected) event.preventDefault();
+      if (hasEnded && target.isConnected) reloadOrFinish(target, detail.xhr.responseText);
+      else if (detail.xhr.status === 200 && !hasEnded) changeState(target, "unfinished");
     };
     target.addEventListener("htmx:beforeOnLoad", check, { once: true });
   });

@@ -1,0 +1,69 @@
+"""A progress bar reloads its page once, and never repeats a request that enqueued."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import expect
+
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import run_jobs
+from tests.app.jobs import noop
+
+pytestmark = [pytest.mark.slow, pytest.mark.urls("tests.output.repeats")]
+
+LISTEN = """addEventListener("pgjobs:finished", ({ target }) => {
+    if (target.matches(".pgjobs-progress")) console.log("finished");
+})"""
+
+
+def finish(page, count=1):
+    """Run the job, and return what follows: the method of a reload, or "finished"."""
+    events = []
+    page.on("request", lambda one: one.is_navigation_request() and events.append(one.method))
+    page.on("console", lambda message: message.text == "finished" and events.append("finished"))
+    run_jobs()
+    while len(events) < count:
+        # Unlike a locator, this doesn't count as an action of the user.
+        page.wait_for_timeout(50)
+    return " ".join(events[:count])
+
+
+@pytest.fixture
+def page(visitor):
+    page = visitor.open("/host")
+    page.add_init_script(LISTEN)
+    return page
+
+
+def test_a_page_that_enqueued_is_not_reloaded(page):
+    page.goto("/enqueue/id")
+
+    assert finish(page) == "finished"
+    expect(page.locator("[data-state=done]")).to_be_visible()
+    assert not ActiveJob.objects.exists()
+
+
+def test_a_bar_that_is_inserted_into_the_response_to_a_post_does_not_post_again(page):
+    page.click("text=Post")
+    expect(page.locator("progress")).to_be_visible()
+
+    assert finish(page) == "GET"
+
+
+def test_a_post_by_a_script_reloads_the_page_only_for_a_user(page):
+    with page.expect_response("**/jobs/progress/**"):
+        page.goto("/host?auto")
+    assert finish(page) == "finished"
+
+    page.goto("/host")
+    with page.expect_response("**/jobs/progress/**"):
+        page.click("text=Insert")
+    assert finish(page) == "GET"
+
+
+def test_a_stale_page_is_reloaded_once(page):
+    url = f"/status/{noop.enqueue().id}"
+    stale = page.goto(url).text()
+    page.route(f"**{url}", lambda route: route.fulfill(body=stale, content_type="text/html"))
+
+    assert finish(page, 2) == "GET finished"

@@ -1,0 +1,70 @@
+"""The URLs of pages whose reloads could repeat a job, or never end."""
+
+from __future__ import annotations
+
+import asyncio
+
+from django.http import HttpResponse
+from django.template import RequestContext, Template
+from django.urls import include, path
+from django.views.decorators.cache import cache_page
+from django.views.decorators.csrf import csrf_exempt
+
+from django_pgjobs import enqueue_batch
+from tests.app.jobs import noop
+
+TAGS = Template("{% load pgjobs %}{% job_progress job %}{% if id %}{% job_output id %}{% endif %}")
+ENQUEUES = {
+    "handle": noop.enqueue,
+    "id": lambda: noop.enqueue().id,
+    "duplicate": lambda: noop.using(idempotency_key="one").enqueue(),
+    "batch": lambda: enqueue_batch([noop.prepare()]),
+}
+
+HOST = """<form method="post"><button>Post</button></form>
+<button id="insert">Insert</button><script src="/host.js" data-request="%s"></script>"""
+
+#: Inserts the response to a request, as a library would: on a click, or when the page loads.
+SCRIPT = """
+async function insert(method, url) {
+    const html = await (await fetch(url, { method })).text();
+    document.body.append(document.createRange().createContextualFragment(html));
+}
+document.querySelector("#insert").onclick = () => insert("POST", "/enqueue/id");
+const { request } = document.currentScript.dataset;
+if (request) insert(...request.split(" "));
+"""
+
+
+def show(request, job):
+    values = {"job": job, "id": job if isinstance(job, int) else None}
+    return HttpResponse(TAGS.render(RequestContext(request, values)))
+
+
+@csrf_exempt
+def enqueue(request, way):
+    return show(request, ENQUEUES[way]())
+
+
+async def enqueue_in_subtask(request):
+    (job,) = await asyncio.gather(noop.using(idempotency_key="one").aenqueue())
+    await job.arefresh()
+    return show(request, job)
+
+
+@csrf_exempt
+def host(request):
+    if request.method == "POST":
+        return HttpResponse(HOST % f"GET /status/{noop.enqueue().id}")
+    return HttpResponse(HOST % ("POST /enqueue/id" if "auto" in request.GET else ""))
+
+
+urlpatterns = [
+    path("jobs/", include("django_pgjobs.urls")),
+    path("enqueue/<way>", enqueue),
+    path("subtask", enqueue_in_subtask),
+    path("status/<int:job>", csrf_exempt(show)),
+    path("cached/<int:job>", cache_page(600)(show)),
+    path("host", host),
+    path("host.js", lambda request: HttpResponse(SCRIPT, content_type="text/javascript")),
+]
