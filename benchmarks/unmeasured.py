@@ -12,8 +12,7 @@ from typing import Any
 
 from django.core.management import execute_from_command_line
 
-from django_pgjobs import sql
-from django_pgjobs.store import execute
+from django_pgjobs.store import execute, sql
 from django_pgjobs.worker.finish.measurements import Measurements
 
 

@@ -158,9 +158,9 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.database.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
-    from .store.declarations import store_declarations  # noqa: PLC0415
+    from .store.enqueue import store_declarations  # noqa: PLC0415
     from .store.gates.hooks import declare_hooks  # noqa: PLC0415
-    from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415
+    from .store.maintenance.restores import advance_sequences  # noqa: PLC0415
     from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
 
     for alias in get_shards():

@@ -18,8 +18,7 @@ from django.dispatch import receiver
 from .conf import MAX_SHARDS, get_shards
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
-from .store.maintenance.flush import list_unwritten_tables
-from .store.maintenance.sequences import advance_sequence
+from .store.maintenance.restores import advance_sequence, list_unwritten_tables
 from .store.shards.ids import FIRST_ID, advance_fence
 
 

@@ -193,7 +193,7 @@ def _add_with_siblings(path: Path, paths: set[Path]) -> None:
 
 def _statements_by_function() -> dict[str, set[str]]:
     """Return the statements that each store function executes, directly or indirectly."""
-    from django_pgjobs.sql import statement_names  # noqa: PLC0415
+    from django_pgjobs.store.sql import statement_names  # noqa: PLC0415
 
     names = set(statement_names())
     functions = {
@@ -384,8 +384,8 @@ def our_relations() -> list[str]:
 
 
 def _numbered(name: str) -> str:
-    from django_pgjobs.sql import statement  # noqa: PLC0415
     from django_pgjobs.store.connections.placeholders import numbered  # noqa: PLC0415
+    from django_pgjobs.store.sql import statement  # noqa: PLC0415
 
     return numbered(statement(name))[0].decode()
 

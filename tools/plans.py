@@ -2,7 +2,7 @@
 
     make plans
 
-The functions come from ``schema/functions/`` and from the statements that ``sql/plans.py`` lists.
+The functions come from ``schema/functions/`` and from the statements in ``store/sql/plans.py``.
 One with a fixed name is replaced in place. The others have a hash of their text in their name, and
 those of earlier releases stay, because their processes keep running during a deploy.
 
@@ -34,10 +34,10 @@ from typing import Any, Final
 import psycopg
 
 from django_pgjobs.migrations._sql import FOLDER
-from django_pgjobs.sql import statement
-from django_pgjobs.sql.expansion import expand
-from django_pgjobs.sql.plans import PLANNED, function_name, parameter_types
 from django_pgjobs.store.connections.placeholders import numbered
+from django_pgjobs.store.sql import SEPARATOR, Source, read_sources, statement
+from django_pgjobs.store.sql.expansion import expand
+from django_pgjobs.store.sql.plans import PLANNED, function_name, parameter_types
 from tools.postgres import PostgresServer
 
 PACKAGE: Final = FOLDER.parent.parent
@@ -98,10 +98,10 @@ class Function:
 
 def read_functions(package: Path = PACKAGE) -> dict[str, Function]:
     """Return the functions by the name of their file, each after those that it calls."""
-    found = {}
+    found, sources = {}, read_sources(package / "store")
     for path in sorted(package.glob("schema/functions/*.sql")):
         text = expand(path.read_text(encoding="utf-8"))
-        text = _INCLUDE.sub(lambda use: _include(package, use), text).replace("%%", "%")
+        text = _INCLUDE.sub(lambda use: _include(sources, use), text).replace("%%", "%")
         found[path.stem] = (_with_hash if "{hash}" in text else Function)(path.stem, text)
     calls = {
         name: [other for other in found if other != name and re.search(rf"\b{other}\(", one.text)]
@@ -110,10 +110,10 @@ def read_functions(package: Path = PACKAGE) -> dict[str, Function]:
     return {name: found[name] for name in TopologicalSorter(calls).static_order()}
 
 
-def _include(package: Path, use: re.Match[str]) -> str:
+def _include(sources: Mapping[str, Source], use: re.Match[str]) -> str:
     indentation, name, arguments = use.groups()
     given = dict(re.findall(r"(\w+)=(\S+)", arguments))
-    text = expand((package / f"sql/{name}.sql").read_text(encoding="utf-8"))
+    text = expand(sources[name].text)
     text = _PLACEHOLDER.sub(lambda found: given.get(found[1], found[0]), text)
     return textwrap.indent(text, indentation)
 
@@ -208,14 +208,19 @@ def _migration_after(previous: Path, **scripts: Iterable[str]) -> Iterator[tuple
 
 
 def _callers(package: Path, functions: Mapping[str, Function]) -> Iterator[tuple[Path, str]]:
-    """Yield each statement that names a hashed function, with today's name and arguments."""
+    """Yield each file that names a hashed function, with today's name and arguments."""
     hashed = "|".join(stem for stem, one in functions.items() if one.name != stem)
     mention = re.compile(rf"\b({hashed})(?:_[0-9a-f]{{8}})?(?=['(])")
-    for path in package.glob("sql/*/*.sql"):
-        text = path.read_text(encoding="utf-8")
-        if stems := mention.findall(text):
-            text = mention.sub(lambda found: functions[found[1]].name, text)
-            yield path, _with_arguments(text, functions[stems[0]])
+
+    def rewrite(text: str) -> str:
+        if not (stems := mention.findall(text)):
+            return text
+        text = mention.sub(lambda found: functions[found[1]].name, text)
+        return _with_arguments(text, functions[stems[0]])
+
+    for path in package.glob("store/**/*.sql"):
+        if mention.search(text := path.read_text(encoding="utf-8")):
+            yield path, SEPARATOR.join(map(rewrite, text.split(SEPARATOR)))
 
 
 def _with_arguments(text: str, function: Function) -> str:

@@ -13,7 +13,7 @@ from ..conf import get_connection
 from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
 from ..store.keys import find_next_runs
-from ..store.monitoring.transactions import read_only
+from ..store.monitoring.server import read_only
 from .filters import JobFilter, UnsuccessfulFilter, search
 
 #: How many jobs to examine and to select, and how many dependents to count and to name.

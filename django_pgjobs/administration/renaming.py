@@ -24,8 +24,9 @@ from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
 from ..producer.former_names import all_aliases
 from ..producer.options import EnqueueOptions
-from ..store.administer import RenamedJob, find_taken_keys
+from ..store.administer import RenamedJob
 from ..store.execute import JobId
+from ..store.redrives import find_taken_keys
 
 # These are stored in the audit log, so they must not quote arguments.
 DUPLICATE: Final = gettext_noop("An unfinished job with the new name has the same unique key.")

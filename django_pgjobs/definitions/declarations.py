@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from ..conf import get_settings
 from ..store.claim import ClaimedJob
-from ..store.declarations import Declaration
+from ..store.enqueue import Declaration
 from ..store.schedules import Firing
 from .definition import JobDefinition
 from .gates.keys import encoded_arguments, named_key

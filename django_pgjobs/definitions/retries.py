@@ -91,7 +91,7 @@ class Backoff:
     Raises:
         InvalidHandler: a value is not a valid duration, or ``base`` is greater than ``cap``.
 
-    See: sql/finish/end_attempts.sql, and
+    See: the statement end_attempts, and
     https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
     """
 
@@ -123,7 +123,7 @@ BackoffPolicy = Backoff | Duration | Callable[[int, BaseException], Duration]
 
 
 def longest_backoff(base: timedelta, cap: timedelta, failures: int) -> timedelta:
-    """Return the maximum delay after a number of failures, as in sql/finish/end_attempts.sql."""
+    """Return the maximum delay after a number of failures, as in the statement end_attempts."""
     # In seconds, so that it can't overflow.
     seconds = base.total_seconds() * 2 ** min(failures - 1, 29)
     return timedelta(seconds=min(cap.total_seconds(), seconds))

@@ -12,13 +12,9 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ..store.administer import purge_jobs
-from ..store.gates.dependencies import (
-    delete_dependencies,
-    keep_members,
-    keep_parents,
-    prune_batches,
-)
+from ..store.erasure import purge_jobs
+from ..store.gates.batches import keep_members, prune_batches
+from ..store.gates.dependencies import delete_dependencies, keep_parents
 from ..store.history import measure_ids, review_id_ranges
 from ..store.maintenance.partitions import (
     PARTITIONED,

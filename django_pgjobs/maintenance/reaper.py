@@ -27,8 +27,14 @@ from ..store.maintenance.upkeep import (
     reap_leases,
     record_reaper_run,
 )
-from ..store.monitoring.minutes import MinuteCount, count_minute
-from ..store.monitoring.statistics import DEAD, LOST, Statistic, add_statistics
+from ..store.monitoring.statistics import (
+    DEAD,
+    LOST,
+    MinuteCount,
+    Statistic,
+    add_statistics,
+    count_minute,
+)
 from .service import Report
 
 #: The fraction of a lease that may pass unobserved. A worker renews at least every third of a
@@ -48,7 +54,7 @@ class Reaper:
     without an earlier run grants half a lease, because most likely its predecessor has died, and
     that must not delay the recovery of jobs that died with it.
 
-    See sql/maintain/reap_leases.sql for ``backoff_base``, ``backoff_cap`` and ``has_shards``.
+    See the statement reap_leases for ``backoff_base``, ``backoff_cap`` and ``has_shards``.
     """
 
     lease: timedelta

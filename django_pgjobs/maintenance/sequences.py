@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.maintenance.sequences import advance_sequences
+from ..store.maintenance.restores import advance_sequences
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")

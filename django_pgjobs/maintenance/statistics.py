@@ -8,13 +8,14 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.monitoring.minutes import prune_minutes, record_pending
 from ..store.monitoring.queues import read_queues
 from ..store.monitoring.statistics import (
     PERIODS_KEPT,
     merge_job_periods,
     merge_statistics,
     prune_job_periods,
+    prune_minutes,
+    record_pending,
 )
 from .service import Report
 

@@ -89,7 +89,7 @@ class JobCursor(models.Model):
 
 
 def current_waits(**lookups: Any) -> QuerySet[JobStep]:
-    """Return the matching steps that their jobs are suspended at. See sql/fragments/waits.sql."""
+    """Return the matching steps that their jobs are suspended at. See fragments/waits.sql."""
     job = ActiveJob.objects.filter(pk=OuterRef("job_id"), status=JobStatus.RETRYABLE)
     steps = JobStep.objects.filter(finished_at=None, claim=Subquery(job.values("claims")[:1]))
     return steps.filter(**lookups)

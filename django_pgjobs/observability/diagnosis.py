@@ -17,8 +17,8 @@ from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
-from ..store.administer import find_expiring_jobs
 from ..store.execute import JobId
+from ..store.redrives import find_expiring_jobs
 from .durations import local_time
 from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, span
 from .jobs.obstacles import (

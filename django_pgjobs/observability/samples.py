@@ -25,7 +25,6 @@ from ..store.breakers import BreakerState
 from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
 from ..store.maintenance.database_state import DatabaseState
 from ..store.monitoring.lists import TenantRow, list_tenants
-from ..store.monitoring.minutes import read_history
 from ..store.monitoring.queues import QueueState, UnfinishedJobs, count_unfinished
 from ..store.monitoring.statistics import (
     BOUNDS,
@@ -35,6 +34,7 @@ from ..store.monitoring.statistics import (
     SUSPENDED,
     WAIT,
     Statistic,
+    read_history,
     read_statistics,
 )
 from .database.server_checks import STALE_AFTER

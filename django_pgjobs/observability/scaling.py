@@ -15,9 +15,8 @@ from typing import Final
 from ..administration.all_shards import on_all_shards
 from ..conf import get_connection, get_settings
 from ..states import Outcome
-from ..store.monitoring.minutes import QueueHistory, read_history
 from ..store.monitoring.queues import QueueState
-from ..store.monitoring.statistics import Statistic, read_statistics
+from ..store.monitoring.statistics import QueueHistory, Statistic, read_history, read_statistics
 from .status.health import read_queue_states
 from .status.problems import COUNT_AT_MOST
 

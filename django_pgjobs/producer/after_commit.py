@@ -11,7 +11,7 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
-from ..store.gates.admission import record_changes
+from ..store.gates.unblocking import record_changes
 from .dependents import watch
 from .privileges import may_unblock_jobs
 from .unblocking import unblock_waiting

@@ -11,7 +11,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..conf import get_settings
 from ..store.children import record_needs
 from ..store.enqueue import NewJob, find_unfinished
-from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
+from ..store.gates.batches import insert_batch, keep_outsiders
+from ..store.gates.dependencies import Dependency
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_one, enqueue_or_find
 from .links import check_members

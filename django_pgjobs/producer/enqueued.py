@@ -26,7 +26,8 @@ from ..shards import on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from ..store.gates.dependencies import BatchProgress, count_batch
+from ..store.gates.batches import count_batch
+from ..store.gates.dependencies import BatchProgress
 from .following import BaseEnqueuedJob
 from .job_states import JobState, read_state, read_states
 from .messages import send_message

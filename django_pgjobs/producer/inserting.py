@@ -14,7 +14,8 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..store.children import record_needs
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
 from ..store.failures import noting_failure
-from ..store.keys import find_expired, find_sharers, release_keys, share_keys, wait_for_duplicates
+from ..store.keys import find_expired, find_sharers, release_keys, share_keys
+from ..store.replacement import wait_for_duplicates
 from .enqueued import EnqueuedJob, handle_of
 from .former_names import find_renamed, former_gates
 from .key_order import ContendedKeyError

@@ -12,15 +12,8 @@ from ..conf import get_settings
 from ..exceptions import EnqueueError, InvalidOption
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from ..store.gates.dependencies import (
-    Dependency,
-    add_dependencies,
-    find_outsiders,
-    hold_batch,
-    id_of,
-    join_batch,
-    read_outsiders,
-)
+from ..store.gates.batches import find_outsiders, hold_batch, join_batch, read_outsiders
+from ..store.gates.dependencies import Dependency, add_dependencies, id_of
 from .after_commit import unblock_after_commit
 from .succession import follow_successors
 

@@ -10,7 +10,7 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.failures import noting_failure
-from ..store.gates.admission import may_unblock
+from ..store.gates.unblocking import may_unblock
 from ..store.roles import may_call_insert, may_read_results, with_insert_functions
 
 #: The answers for each connection.

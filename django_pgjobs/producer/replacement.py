@@ -31,17 +31,13 @@ from ..gate_names import SUPERSEDED
 from ..shards import on_shard
 from ..store.enqueue import NewJob, enqueue_jobs, key_gate
 from ..store.execute import JobId
-from ..store.keys import (
-    Duplicate,
-    find_duplicates,
+from ..store.keys import Duplicate, find_duplicates, keep_latest, list_marker_slots, probe_sharers
+from ..store.replacement import (
     find_followers,
     find_started,
     index_key,
-    keep_latest,
-    list_marker_slots,
     lock_duplicates,
     mark_superseded,
-    probe_sharers,
     replace_jobs,
     supersede_jobs,
     wait_for_duplicates,

@@ -15,12 +15,11 @@ from ..exceptions import InvalidOption
 from ..store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ..store.execute import JobId
 from ..store.gates.dependencies import Dependency
-from ..store.keys import (
-    Duplicate,
+from ..store.keys import Duplicate, give_up_keys
+from ..store.replacement import (
     find_cancelled,
     find_followers,
     find_successors,
-    give_up_keys,
     inherit_parents,
     list_parent_ids,
     lock_duplicates,

@@ -17,8 +17,8 @@ from ..states import SUPERSEDED_BY, EndReason, JobStatus
 from ..store.administer import CancelledJob, Cause, cancel_jobs
 from ..store.children import check_children
 from ..store.execute import Executor, JobId, open_transaction
-from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
-from ..store.keys import hand_over_dependents, lock_duplicates
+from ..store.gates.unblocking import UnblockedLimit, unblock_groups, unblock_limits
+from ..store.replacement import hand_over_dependents, lock_duplicates
 from .dependents import unblock_dependents
 
 #: The most gates to check in one call.

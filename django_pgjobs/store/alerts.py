@@ -20,12 +20,12 @@ class AlertLease:
 def take_alerts(
     connection: Executor, *, watcher_id: str, term: timedelta, abandoned: datetime | None = None
 ) -> AlertLease | None:
-    """Acquire or renew the lease. See sql/alerts/take_alerts.sql."""
+    """Acquire or renew the lease."""
     params = {"watcher_id": watcher_id, "term": term, "abandoned": abandoned}
     return next(iter(fetch_rows(connection, "alerts/take_alerts", params, AlertLease)), None)
 
 
 def save_alerts(connection: Executor, state: str, *, watcher_id: str, term: timedelta) -> bool:
-    """Store the state; return False if the lease is lost. See sql/alerts/save_alerts.sql."""
+    """Store the state; return False if the lease is lost."""
     params = {"watcher_id": watcher_id, "term": term, "state": state}
     return bool(fetch_values(connection, "alerts/save_alerts", params))

@@ -104,7 +104,6 @@ def declare_breakers(
     """Store the declared breakers; return the names of those that could not be written.
 
     ``known`` names every declared job, with or without a breaker.
-    See sql/breakers/declare_breakers.sql.
     """
     rows = sorted(breakers, key=lambda breaker: breaker.name)
     params = {
@@ -121,14 +120,14 @@ def declare_breakers(
 
 
 def read_breakers(connection: Executor, *, now: datetime | None = None) -> list[BreakerState]:
-    """Return the state of each breaker. See sql/breakers/read_breakers.sql."""
+    """Return the state of each breaker."""
     return fetch_rows(connection, "breakers/read_breakers", {"now": now}, BreakerState)
 
 
 def change_breaker(
     connection: Executor, change: BreakerChange, *, now: datetime | None = None
 ) -> bool:
-    """Change a breaker's state; return success. See sql/breakers/change_breaker.sql."""
+    """Change a breaker's state; return success."""
     params = {
         "name": change.name,
         "from_states": list(change.from_states),
@@ -142,29 +141,29 @@ def change_breaker(
 
 
 def list_holders(connection: Executor) -> list[str]:
-    """Return the breakers that have blocked jobs. See sql/breakers/list_holders.sql."""
+    """Return the breakers that have blocked jobs."""
     return fetch_values(connection, "breakers/list_holders", {})
 
 
 def start_probes(connection: Executor, *, name: str) -> int:
-    """Return the number of probes that are due now. See sql/breakers/start_probes.sql."""
+    """Return the number of probes that are due now."""
     return sum(fetch_values(connection, "breakers/start_probes", {"name": name}))
 
 
 def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[str]:
-    """Make probes pending; return their queues. See sql/breakers/release_probes.sql."""
+    """Make probes pending; return their queues."""
     params = {"breaker": breaker, "limit": limit}
     return fetch_values(connection, "breakers/release_probes", params)
 
 
 def release_held_jobs(connection: Executor, *, breaker: str, limit: int) -> list[str]:
-    """Make blocked jobs pending; return their queues. See sql/breakers/release_held_jobs.sql."""
+    """Make blocked jobs pending; return their queues."""
     params = {"breaker": breaker, "limit": limit}
     return fetch_values(connection, "breakers/release_held_jobs", params)
 
 
 def prune_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete old counts; return their number. See sql/breakers/prune_outcomes.sql."""
+    """Delete old counts; return their number."""
     params = {"kept": kept, "limit": limit}
     return len(fetch_values(connection, "breakers/prune_outcomes", params))
 
@@ -172,7 +171,7 @@ def prune_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int:
 def check_breakers(
     connection: Executor, breakers: Mapping[JobId, str], declared: Mapping[JobId, str]
 ) -> list[WatchedJob]:
-    """Look up the breakers of jobs, with and without key. See sql/claim/check_breakers.sql."""
+    """Look up the breakers of jobs, with and without key."""
     params = {
         "ids": list(breakers),
         "breakers": list(breakers.values()),
@@ -182,7 +181,7 @@ def check_breakers(
 
 
 def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: int) -> list[str]:
-    """Start counting outcomes for keys; return the new keys. See sql/finish/watch_breakers.sql.
+    """Start counting outcomes for keys; return the new keys.
 
     ``declared`` maps each key to its declared breaker, which may have up to ``most`` keys.
     """
@@ -194,7 +193,7 @@ def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: i
 def prune_breakers(
     connection: Executor, *, kept: timedelta, retention: timedelta | None, limit: int
 ) -> int:
-    """Delete breaker keys that are no longer needed. See sql/breakers/prune_breakers.sql."""
+    """Delete breaker keys that are no longer needed."""
     params = {"kept": kept, "retention": retention, "limit": limit}
     return len(fetch_values(connection, "breakers/prune_breakers", params))
 
@@ -207,7 +206,7 @@ def count_outcomes(
     ages: Sequence[timedelta] = (),
     worker_id: WorkerId,
 ) -> list[Outcomes]:
-    """Add counts; return the sums of all workers. See sql/finish/count_outcomes.sql."""
+    """Add counts; return the sums of all workers."""
     params = {
         "subjects": [count.subject for count in counts],
         "successes": [count.successes for count in counts],

@@ -40,7 +40,7 @@ class Pick:
 def list_fronts(
     connection: Executor, after_tenants: Mapping[str, int], *, walked: int, default_weight: int
 ) -> list[Front]:
-    """Return the fronts of the queues in ``after_tenants``. See sql/claim/list_fronts.sql."""
+    """Return the fronts of the queues in ``after_tenants``."""
     params = {
         "queues": list(after_tenants),
         "after_tenants": list(after_tenants.values()),
@@ -58,7 +58,7 @@ def claim_jobs_by_name(
     worker_id: WorkerId,
     lease: timedelta,
 ) -> list[ClaimedJob]:
-    """Start attempts on jobs of certain names. See sql/claim/claim_jobs_by_name.sql."""
+    """Start attempts on jobs of certain names."""
     params = {
         "queue": queue,
         "picks": json.dumps([asdict(pick) for pick in picks]),

@@ -20,7 +20,7 @@ class BusMessage(NamedTuple):
 
 
 def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: int = 0) -> None:
-    """Publish messages. See sql/celery_bus/write_bus.sql."""
+    """Publish messages."""
     params = {
         "exchanges": [one.exchange for one in messages],
         "routing_keys": [one.routing_key for one in messages],
@@ -34,17 +34,17 @@ def write_bus(connection: Executor, messages: Sequence[BusMessage], *, after: in
 def read_bus(
     connection: Executor, exchange: str, pattern: str, since: str | None
 ) -> tuple[str, list[str]]:
-    """Return the next ``since``, and the new payloads. See sql/celery_bus/read_bus.sql."""
+    """Return the next ``since``, and the new payloads."""
     params = {"exchange": exchange, "pattern": pattern, "since": since}
     ((snapshot, payloads),) = run(connection, "celery_bus/read_bus", params)
     return snapshot, payloads
 
 
 def prune_bus(connection: Executor, *, limit: int) -> int:
-    """Delete old messages, and return their number. See sql/celery_bus/prune_bus.sql."""
+    """Delete old messages, and return their number."""
     return len(run(connection, "celery_bus/prune_bus", {"limit": limit}))
 
 
 def may_command(connection: Executor) -> bool:
-    """Return whether Celery's workers obey this role. See sql/celery_bus/may_command.sql."""
+    """Return whether Celery's workers obey this role."""
     return any(fetch_values(connection, "celery_bus/may_command", {}))

@@ -25,32 +25,32 @@ class ChordPart:
 
 
 def read_results(connection: Executor, keys: Sequence[str]) -> dict[str, bytes]:
-    """Return the results that exist, by key. See sql/celery_results/read_results.sql."""
+    """Return the results that exist, by key."""
     return dict(run(connection, "celery_results/read_results", {"keys": list(keys)}))
 
 
 def save_result(
     connection: Executor, key: str, result: bytes, *, is_success: bool, kept: timedelta | None
 ) -> None:
-    """Store a result, unless it replaces a success. See sql/celery_results/save_result.sql."""
+    """Store a result, unless it replaces a success."""
     params = {"key": key, "result": result, "is_success": is_success, "kept": kept}
     execute(connection, "celery_results/save_result", params)
 
 
 def delete_result(connection: Executor, key: str) -> None:
-    """Forget a result. See sql/celery_results/delete_result.sql."""
+    """Forget a result."""
     execute(connection, "celery_results/delete_result", {"key": key})
 
 
 def prune_results(connection: Executor, *, limit: int) -> int:
-    """Delete expired results; return how many. See sql/celery_results/prune_results.sql."""
+    """Delete expired results; return how many."""
     return len(fetch_values(connection, "celery_results/prune_results", {"limit": limit}))
 
 
 def lock_chord(
     connection: Executor, group_id: str, *, kept: timedelta | None, size: int | None = None
 ) -> None:
-    """Create or lock a chord. See sql/celery_results/lock_chord.sql."""
+    """Create or lock a chord."""
     params = {"group_id": group_id, "size": size, "kept": kept}
     execute(connection, "celery_results/lock_chord", params)
 
@@ -71,25 +71,25 @@ def locked_chord(
 
 
 def count_chord_part(connection: Executor, part: ChordPart) -> tuple[bool, bool]:
-    """Return ``is_complete`` and ``is_repeat``. See sql/celery_results/count_chord_part.sql."""
+    """Return ``is_complete`` and ``is_repeat``."""
     return run(connection, "celery_results/count_chord_part", asdict(part))[0]
 
 
 def enlarge_chord(connection: Executor, group_id: str, task_id: str) -> None:
-    """Add a member to a chord. See sql/celery_results/enlarge_chord.sql."""
+    """Add a member to a chord."""
     execute(connection, "celery_results/enlarge_chord", {"group_id": group_id, "task_id": task_id})
 
 
 def read_chord_parts(connection: Executor, group_id: str) -> dict[str, bytes]:
-    """Return the results by task id, in order. See sql/celery_results/read_chord_parts.sql."""
+    """Return the results by task id, in order."""
     return dict(run(connection, "celery_results/read_chord_parts", {"group_id": group_id}))
 
 
 def delete_chord(connection: Executor, group_id: str) -> None:
-    """Delete a chord that has ended. See sql/celery_results/delete_chord.sql."""
+    """Delete a chord that has ended."""
     execute(connection, "celery_results/delete_chord", {"group_id": group_id})
 
 
 def prune_chords(connection: Executor, *, limit: int) -> int:
-    """Delete expired chords; return how many. See sql/celery_results/prune_chords.sql."""
+    """Delete expired chords; return how many."""
     return len(fetch_values(connection, "celery_results/prune_chords", {"limit": limit}))

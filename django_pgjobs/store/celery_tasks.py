@@ -31,13 +31,13 @@ class TaskState(NamedTuple):
 
 
 def check_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
-    """Return a task's state, or None if the lease is lost. See sql/celery_tasks/check_task.sql."""
+    """Return a task's state, or None if the lease is lost."""
     rows = run(connection, "celery_tasks/check_task", _params_of(task))
     return TaskState(*rows[0]) if rows else None
 
 
 def acknowledge_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
-    """Like ``check_task``, and allow no rerun. See sql/celery_tasks/acknowledge_task.sql."""
+    """Like ``check_task``, and allow no rerun."""
     rows = run(connection, "celery_tasks/acknowledge_task", _params_of(task))
     return TaskState(*rows[0]) if rows else None
 
@@ -47,12 +47,12 @@ def _params_of(task: ClaimedTask) -> dict[str, Any]:
 
 
 def revoke_tasks(connection: Executor, keys: Iterable[str]) -> None:
-    """Record revocations of task ids or stamps. See sql/celery_tasks/revoke_tasks.sql."""
+    """Record revocations of task ids or stamps."""
     execute(connection, "celery_tasks/revoke_tasks", {"keys": list(keys)})
 
 
 def prune_revocations(connection: Executor, *, limit: int) -> None:
-    """Delete expired revocations. See sql/celery_tasks/prune_revocations.sql."""
+    """Delete expired revocations."""
     params = {"lifetime": REVOCATION_LIFETIME, "limit": limit}
     execute(connection, "celery_tasks/prune_revocations", params)
 
@@ -60,29 +60,29 @@ def prune_revocations(connection: Executor, *, limit: int) -> None:
 def find_sent_task(
     connection: Executor, task_id: str, job: NewJob, *, after_id: int, within: timedelta
 ) -> bool:
-    """Return whether a send was committed. See sql/celery_tasks/find_sent_task.sql."""
+    """Return whether a send was committed."""
     task = {"task_id": task_id, "job_name": job.job_name, "queue": job.queue}
     params = {**task, "after_id": after_id, "within": within}
     return bool(run(connection, "celery_tasks/find_sent_task", params))
 
 
 def read_transaction_id(connection: Executor) -> str | None:
-    """Identify the open transaction. See sql/celery_tasks/read_transaction_id.sql."""
+    """Identify the open transaction."""
     found: str | None = fetch_value(connection, "celery_tasks/read_transaction_id", {})
     return found
 
 
 def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:
-    """Return the unfinished jobs of tasks. See sql/celery_tasks/find_task_jobs.sql."""
+    """Return the unfinished jobs of tasks."""
     return fetch_values(connection, "celery_tasks/find_task_jobs", {"task_ids": list(task_ids)})
 
 
 def was_cancelled_by_erasure(connection: Executor, job_id: JobId) -> bool:
-    """Return whether an erasure ended a job. See sql/celery_tasks/was_cancelled_by_erasure.sql."""
+    """Return whether an erasure ended a job."""
     return bool(fetch_value(connection, "celery_tasks/was_cancelled_by_erasure", {"id": job_id}))
 
 
 def is_task_next(connection: Executor, queue: str) -> bool | None:
-    """Return whether a task is at the front of a queue. See sql/celery_tasks/is_task_next.sql."""
+    """Return whether a task is at the front of a queue."""
     found: bool | None = fetch_value(connection, "celery_tasks/is_task_next", {"queue": queue})
     return found

@@ -22,7 +22,7 @@ class Forward:
 def request_cancellation(
     connection: Executor, ids: Iterable[int], *, token: str, tenants: Collection[int] | None
 ) -> None:
-    """Store a request for these workflows. See sql/children/request_cancellation.sql."""
+    """Store a request for these workflows."""
     params = {
         "ids": bigints(ids),
         "token": token,
@@ -35,7 +35,7 @@ def request_cancellation(
 def add_forwards(
     connection: Executor, ids: Iterable[JobId], *, token: str, successor_id: JobId
 ) -> None:
-    """Note that other shards need a request. See sql/children/add_forwards.sql."""
+    """Note that other shards need a request."""
     params = {"ids": bigints(ids), "token": token, "successor_id": successor_id}
     execute(connection, "children/add_forwards", params | {"period": redrivable_for()})
 
@@ -43,7 +43,7 @@ def add_forwards(
 def list_forwards(
     connection: Executor, *, limit: int, successor_id: int | None = None
 ) -> list[Forward]:
-    """Return the requests that other shards need. See sql/children/list_forwards.sql."""
+    """Return the requests that other shards need."""
     params = {"successor_id": successor_id, "limit": limit}
     return fetch_rows(connection, "children/list_forwards", params, Forward)
 
@@ -56,13 +56,13 @@ def deliver_forwards(target: Executor, forwards: Iterable[Forward]) -> None:
 
 
 def delete_forwards(connection: Executor, forwards: Sequence[Forward]) -> None:
-    """Note that every shard has these requests. See sql/children/delete_forwards.sql."""
+    """Note that every shard has these requests."""
     keys = [f"{one.workflow_id} {one.token}" for one in forwards]
     execute(connection, "children/delete_forwards", {"keys": keys, "limit": len(keys)})
 
 
 def record_needs(connection: Executor, found: Sequence[tuple[JobId, str | None]]) -> None:
-    """Record jobs that stand in for new ones with a meta. See sql/children/record_needs.sql."""
+    """Record jobs that stand in for new ones with a meta."""
     params = {
         "ids": bigints(job_id for job_id, _ in found),
         "metas": [meta for _, meta in found],
@@ -72,27 +72,27 @@ def record_needs(connection: Executor, found: Sequence[tuple[JobId, str | None]]
 
 
 def list_children(connection: Executor, ids: list[int] | None) -> list[JobId]:
-    """Return the unfinished children of workflows. See sql/children/list_children.sql."""
+    """Return the unfinished children of workflows."""
     return fetch_values(connection, "children/list_children", {"ids": ids})
 
 
 def check_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map the jobs to cancel to their workflows. See sql/children/check_children.sql."""
+    """Map the jobs to cancel to their workflows."""
     return dict(run(connection, "children/check_children", {"ids": bigints(ids)}))
 
 
 def is_withdrawn(connection: Executor, job_id: int) -> bool:
-    """Return whether a workflow must start no further step. See sql/children/is_withdrawn.sql."""
+    """Return whether a workflow must start no further step."""
     return any(fetch_values(connection, "children/is_withdrawn", {"id": job_id}))
 
 
 def schedule_sweeps(
     connection: Executor, ids: Iterable[JobId] = (), *, delay: timedelta = timedelta(0)
 ) -> None:
-    """Have maintenance look for late children. See sql/children/schedule_sweeps.sql."""
+    """Have maintenance look for late children."""
     execute(connection, "children/schedule_sweeps", {"ids": bigints(ids), "delay": delay})
 
 
 def take_sweeps(connection: Executor, *, limit: int) -> bool:
-    """Return whether a sweep was due. See sql/children/take_sweeps.sql."""
+    """Return whether a sweep was due."""
     return bool(fetch_values(connection, "children/take_sweeps", {"limit": limit}))

@@ -96,7 +96,7 @@ def claim_jobs(
     first_takes_all: bool = False,
     now: datetime | None = None,
 ) -> Claim:
-    """Start attempts on pending jobs of ``queue``, fairly. See sql/claim/claim_jobs.sql."""
+    """Start attempts on pending jobs of ``queue``, fairly."""
     params = {
         "queue": queue,
         "worker_id": worker_id,
@@ -125,7 +125,7 @@ def claim_jobs_of_tenant(
     lease: timedelta,
     now: datetime | None = None,
 ) -> Claim:
-    """Start attempts on jobs of one tenant. See sql/claim/claim_jobs_of_tenant.sql."""
+    """Start attempts on jobs of one tenant."""
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
@@ -164,7 +164,7 @@ def claim_chunk(
     reach: int,
     lease: timedelta,
 ) -> list[ClaimedJob]:
-    """Start attempts on more jobs of one kind. See sql/claim/claim_chunk.sql."""
+    """Start attempts on more jobs of one kind."""
     params = {
         "queue": queue,
         "tenant_id": tenant_id,
@@ -181,23 +181,23 @@ def claim_chunk(
 def find_orphaned_claims(
     connection: Executor, *, worker_id: WorkerId, fence_tokens: Sequence[FenceToken], limit: int
 ) -> list[OrphanedClaim]:
-    """Return attempts unknown to their own worker. See sql/claim/find_orphaned_claims.sql."""
+    """Return attempts unknown to their own worker."""
     params = {"worker_id": worker_id, "fence_tokens": list(fence_tokens), "limit": limit}
     return fetch_rows(connection, "claim/find_orphaned_claims", params, OrphanedClaim)
 
 
 def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
-    """Return whether any job could run now. See sql/claim/find_work_left.sql."""
+    """Return whether any job could run now."""
     return bool(fetch_value(connection, "claim/find_work_left", {"queues": queues}))
 
 
 def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:
-    """Return the queues that have pending jobs. See sql/claim/list_queues.sql."""
+    """Return the queues that have pending jobs."""
     return fetch_values(connection, "claim/list_queues", {"limit": limit})
 
 
 def read_next_priorities(connection: Executor, queues: list[str]) -> dict[str, int]:
-    """Return the priority of each queue's next job. See sql/claim/read_next_priorities.sql."""
+    """Return the priority of each queue's next job."""
     params = {"queues": queues, "walked": tenants_walked(1)}
     return dict(run(connection, "claim/read_next_priorities", params))
 
@@ -205,15 +205,12 @@ def read_next_priorities(connection: Executor, queues: list[str]) -> dict[str, i
 def poll_queues(
     connection: Executor, *, limit: int | None
 ) -> tuple[list[str], list[str], timedelta | None]:
-    """Return what there is to claim and to stage. See sql/claim/poll_queues.sql."""
+    """Return what there is to claim and to stage."""
     return run(connection, "claim/poll_queues", {"limit": limit})[0]
 
 
 def list_queues_below_caps(connection: Executor, tenant_ids: Collection[int]) -> list[str]:
-    """Return the queues in which an idle worker could start a job of these capped tenants.
-
-    See sql/claim/list_queues_below_caps.sql.
-    """
+    """Return the queues in which an idle worker could start a job of these capped tenants."""
     params = {"tenant_ids": list(tenant_ids)}
     return fetch_values(connection, "claim/list_queues_below_caps", params)
 
@@ -225,22 +222,19 @@ def list_queues_of_others(
     queues: Sequence[str],
     lost_after: timedelta,
 ) -> list[str]:
-    """Return the queues that only other workers serve and where these tenants have pending jobs.
-
-    See sql/claim/list_queues_of_others.sql.
-    """
+    """Return the queues, served only by other workers, where these tenants have pending jobs."""
     params = {"tenant_ids": list(tenant_ids), "queues": list(queues), "lost_after": lost_after}
     return fetch_values(connection, "claim/list_queues_of_others", params)
 
 
 def wake_idle_workers(connection: Executor, queues: Sequence[str], *, count: int) -> list[str]:
-    """Notify idle workers of queues that have work. See sql/claim/wake_idle_workers.sql."""
+    """Notify idle workers of queues that have work."""
     params = {"queues": list(queues), "count": count}
     return fetch_values(connection, "claim/wake_idle_workers", params)
 
 
 def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None) -> Staged:
-    """Move due jobs from waiting to pending. See sql/claim/stage_jobs.sql."""
+    """Move due jobs from waiting to pending."""
     return fetch_row(connection, "claim/stage_jobs", {"limit": limit, "now": now}, Staged)
 
 
@@ -269,9 +263,6 @@ def _with_caps(claim: Claim) -> Claim:
 
 
 def mark_idle(connection: Executor, *, worker_id: WorkerId, queues: Collection[str]) -> bool:
-    """Mark a worker idle for ``queues``. Return whether producers can now wake it.
-
-    See sql/claim/mark_idle.sql.
-    """
+    """Mark a worker idle for ``queues``. Return whether producers can now wake it."""
     params = {"worker_id": worker_id, "queues": sorted(queues)}
     return bool(fetch_values(connection, "claim/mark_idle", params))

@@ -7,13 +7,13 @@ from .handlers import has_transaction, recheck_job
 
 
 def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str | None]:
-    """Return ``[cursor]``, or ``[]`` if the lease is lost. See sql/finish/take_cursor.sql."""
+    """Return ``[cursor]``, or ``[]`` if the lease is lost."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return fetch_values(connection, "finish/take_cursor", params)
 
 
 def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str) -> bool:
-    """Save the cursor; return False if the write is rejected. See sql/finish/save_cursor.sql."""
+    """Save the cursor; return False if the write is rejected."""
     params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
     found = fetch_values(connection, "finish/save_cursor", params)
     if any(found) and has_transaction(connection):
@@ -22,5 +22,5 @@ def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str
 
 
 def prune_cursors(connection: Executor, *, limit: int) -> int:
-    """Delete cursors of completed jobs. See sql/maintain/prune_cursors.sql."""
+    """Delete cursors of completed jobs."""
     return len(fetch_values(connection, "maintain/prune_cursors", {"limit": limit}))

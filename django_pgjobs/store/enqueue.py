@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+import json
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from operator import attrgetter
@@ -13,7 +14,7 @@ from ..gate_names import DEBOUNCE, KEY
 from ..job_columns import ENQUEUED, columns_of
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .execute import Executor, JobId, fetch_rows, fetch_value, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_value, run
 from .job_rows import WRITTEN
 from .job_rows import KeyPolicy as KeyPolicy  # noqa: PLC0414
 from .job_rows import NewJob as NewJob  # noqa: PLC0414
@@ -96,13 +97,13 @@ def key_gate(job: NewJob) -> str:
 
 
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
-    """Write one job; None if its key is taken or shared. See sql/enqueue/enqueue_job.sql."""
+    """Write one job; None if its key is taken or shared."""
     rows = run(connection, "enqueue/enqueue_job", params_of(job))
     return InsertedJob(*rows[0]) if rows else None
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
-    """Write a job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
+    """Write a job that ``is_plain``."""
     (row,) = run(connection, "enqueue/enqueue_plain_job", params_of(job))
     return InsertedJob(*row)
 
@@ -110,7 +111,7 @@ def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
 def enqueue_job_and_wake(
     connection: Executor, job: NewJob, *, count: int = 1
 ) -> tuple[InsertedJob | None, int | None]:
-    """Return the new job and the number notified. See sql/enqueue/enqueue_job_and_wake.sql."""
+    """Return the new job and the number notified."""
     params = params_of(job) | {"count": count}
     ((job_id, created_at, notified),) = run(connection, "enqueue/enqueue_job_and_wake", params)
     return None if job_id is None else InsertedJob(job_id, created_at), notified
@@ -126,7 +127,7 @@ def params_of(job: NewJob) -> dict[str, Any]:
 def enqueue_jobs(
     connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId | None] | None = None
 ) -> list[WrittenJob]:
-    """Write many jobs in one statement. See sql/enqueue/enqueue_jobs.sql."""
+    """Write many jobs in one statement."""
     params = {
         "ids": None if ids is None else list(ids),
         **{f"{name}_array": list(map(attrgetter(name), jobs)) for name in WRITTEN},
@@ -137,7 +138,7 @@ def enqueue_jobs(
 def find_unfinished(
     connection: Executor, jobs: Sequence[NewJob], *, unless_gate: str | None = None
 ) -> list[WrittenJob]:
-    """Return the holders of the keys of ``jobs``. See sql/enqueue/find_unfinished.sql."""
+    """Return the holders of the keys of ``jobs``."""
     params = {
         "tenant_ids": [job.tenant_id for job in jobs],
         "job_names": [job.job_name for job in jobs],
@@ -148,13 +149,13 @@ def find_unfinished(
 
 
 def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:
-    """Return ids for rows to be copied. See sql/enqueue/reserve_ids.sql."""
+    """Return ids for rows to be copied."""
     (row,) = run(connection, "enqueue/reserve_ids", {"count": count})
     return ReservedIds(*row)
 
 
 def wake_workers(connection: Executor, *, queue: str, count: int) -> int:
-    """Notify some idle workers at commit, return how many. See sql/enqueue/wake_workers.sql."""
+    """Notify some idle workers at commit, return how many."""
     params = {"queue": queue, "count": count}
     return int(fetch_value(connection, "enqueue/wake_workers", params))
 
@@ -215,3 +216,38 @@ def _escaped(text: str) -> str:
     """
     text = text.replace("\\", "\\\\")
     return text.replace("\t", "\\t").replace("\n", "\\n").replace("\r", "\\r")
+
+
+# The stored options of each job name, for enqueueing without the job's code.
+
+
+@dataclass(frozen=True, slots=True)
+class Declaration:
+    """A row of ``pgjobs_declarations``. An option that is None doesn't apply.
+
+    Attributes:
+        unique_for: an interval, as text.
+        key_defaults: the handler's defaults for the arguments in the two keys, as JSON.
+    """
+
+    job_name: str
+    queue_name: str | None = None
+    priority: int | None = None
+    max_attempts: int | None = None
+    payload_version: int | None = None
+    unique_for: str | None = None
+    unique_by: Sequence[str] | None = None
+    group_by: Sequence[str] | None = None
+    key_defaults: str = "{}"
+
+
+def store_declarations(connection: Executor, declarations: Iterable[Declaration]) -> None:
+    """Store what the code declares."""
+    rows = [asdict(one) | {"key_defaults": json.loads(one.key_defaults)} for one in declarations]
+    execute(connection, "enqueue/store_declarations", {"declarations": json.dumps(rows)})
+
+
+def find_declaration(connection: Executor, job_name: str) -> Declaration | None:
+    """Return the stored options of a job name."""
+    rows = fetch_rows(connection, "enqueue/find_declaration", {"job_name": job_name}, Declaration)
+    return rows[0] if rows else None

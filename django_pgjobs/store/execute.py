@@ -16,12 +16,12 @@ import psycopg
 from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..sql import read_all, statement
 from .connections.bounded import BoundedConnection
 from .connections.execute_wrappers import single_statements
 from .connections.hidden_values import cursors_of
 from .connections.placeholders import NumberedCursor
 from .failures import noting_failure
+from .sql import read_all, statement
 
 JobId = NewType("JobId", int)
 FenceToken = NewType("FenceToken", int)

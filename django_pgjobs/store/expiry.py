@@ -13,20 +13,20 @@ def _retries_expire() -> bool:
 
 
 def find_late_retries(connection: Executor, ids: Collection[JobId]) -> list[JobId]:
-    """Return the claimed jobs that must not start again. See sql/claim/find_late_retries.sql."""
+    """Return the claimed jobs that must not start again."""
     if not (ids and _retries_expire()):
         return []
     return fetch_values(connection, "claim/find_late_retries", {"ids": list(ids)})
 
 
 def mark_retries(connection: Executor, ids: Collection[JobId]) -> None:
-    """Show producers which retries can expire. See sql/finish/mark_retries.sql."""
+    """Show producers which retries can expire."""
     if ids and _retries_expire():
         execute(connection, "finish/mark_retries", {"ids": list(ids)})
 
 
 def expire_retries(connection: Executor, *, limit: int) -> list[JobId]:
-    """Cancel jobs that were not retried in time. See sql/maintain/expire_retries.sql."""
+    """Cancel jobs that were not retried in time."""
     if not _retries_expire():
         return []
     return fetch_values(connection, "maintain/expire_retries", {"limit": limit})

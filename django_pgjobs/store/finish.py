@@ -25,7 +25,7 @@ from .execute import (
     run,
 )
 from .expiry import mark_retries
-from .keys import hand_over_dependents
+from .replacement import hand_over_dependents
 
 
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
@@ -140,7 +140,7 @@ class Renewal:
 def start_attempts(
     connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]]
 ) -> list[JobId]:
-    """Record starts, and return the jobs written. See sql/finish/start_attempts.sql."""
+    """Record starts, and return the jobs written."""
     ids, tokens = map(list, zip(*attempts, strict=True))
     return fetch_values(connection, "finish/start_attempts", {"ids": ids, "fence_tokens": tokens})
 
@@ -153,7 +153,7 @@ def complete_jobs(
     now: datetime | None = None,
     successors: list[JobId | None] | None = None,
 ) -> list[EndedJob]:
-    """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql.
+    """Record successes, and return the jobs written.
 
     Only ``_settle`` passes ``successors``, once it has dealt with a job's dependents.
     """
@@ -180,18 +180,18 @@ def complete_jobs(
 
 
 def lock_overtaken(connection: Executor, success: Success, worker_id: WorkerId) -> list[Any]:
-    """Return the job's state, unless its lease is lost. See sql/finish/lock_overtaken.sql."""
+    """Return the job's state, unless its lease is lost."""
     params = fence_params([(success.id, success.fence_token)], worker_id)
     return run(connection, "finish/lock_overtaken", params)
 
 
 def lock_batches(connection: Executor, job_id: JobId) -> None:
-    """Lock the batches that a job belongs to. See sql/finish/lock_batches.sql."""
+    """Lock the batches that a job belongs to."""
     run(connection, "finish/lock_batches", {"id": job_id})
 
 
 def lock_followers(connection: Executor, job_id: JobId) -> list[JobId]:
-    """Return the jobs that follow from a job's success. See sql/finish/lock_followers.sql."""
+    """Return the jobs that follow from a job's success."""
     return fetch_values(connection, "finish/lock_followers", {"id": job_id})
 
 
@@ -239,7 +239,7 @@ def _cancel_followers(connection: Executor, job_id: JobId) -> list[JobId]:
 def record_job(
     connection: Executor, job: NewJob, success: Success, *, worker_id: WorkerId, began_at: datetime
 ) -> None:
-    """Add a success to the history for a job with no row. See sql/finish/record_job.sql."""
+    """Add a success to the history for a job with no row."""
     params = {
         "id": success.id,
         "worker_id": worker_id,
@@ -253,7 +253,7 @@ def record_job(
 def adopt_job(
     connection: Executor, job_id: JobId, *, worker_id: WorkerId, began_at: datetime
 ) -> FenceToken:
-    """Mark a job as claimed after its attempt ran elsewhere. See sql/finish/adopt_job.sql."""
+    """Mark a job as claimed after its attempt ran elsewhere."""
     params = {"id": job_id, "worker_id": worker_id, "began_at": began_at}
     return FenceToken(fetch_value(connection, "finish/adopt_job", params))
 
@@ -267,7 +267,7 @@ def end_attempts(
     backoff_cap: timedelta,
     now: datetime | None = None,
 ) -> list[EndedJob]:
-    """Record attempts that did not succeed. See sql/finish/end_attempts.sql."""
+    """Record attempts that did not succeed."""
     params = {
         "ids": [ending.id for ending in endings],
         "fence_tokens": [ending.fence_token for ending in endings],
@@ -316,7 +316,7 @@ def resolve_attempts(
     *,
     worker_id: WorkerId,
 ) -> list[EndedJob]:
-    """Return the jobs whose outcome is recorded after all. See sql/finish/resolve_attempts.sql."""
+    """Return the jobs whose outcome is recorded after all."""
     params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/resolve_attempts", params, EndedJob)
 
@@ -324,13 +324,13 @@ def resolve_attempts(
 def find_force_stopped(
     connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
 ) -> list[FenceToken]:
-    """Return the attempts that were force stopped. See sql/finish/find_force_stopped.sql."""
+    """Return the attempts that were force stopped."""
     params = fence_params(attempts, worker_id)
     return fetch_values(connection, "finish/find_force_stopped", params)
 
 
 def find_row_locked_jobs(connection: Executor, ids: Sequence[JobId]) -> list[JobId]:
-    """Return the jobs that another session has locked. See sql/finish/find_row_locked_jobs.sql."""
+    """Return the jobs that another session has locked."""
     return fetch_values(connection, "finish/find_row_locked_jobs", {"ids": list(ids)})
 
 
@@ -343,7 +343,7 @@ def renew_leases(
     stalled: Collection[FenceToken] = (),
     now: datetime | None = None,
 ) -> list[Renewal]:
-    """Extend leases, except ``stalled`` ones, which expire. See sql/finish/renew_leases.sql."""
+    """Extend leases, except ``stalled`` ones, which expire."""
     extends = [fence_token not in stalled for _, fence_token in attempts]
     params = fence_params(attempts, worker_id) | {"extends": extends, "lease": lease, "now": now}
     return fetch_rows(connection, "finish/renew_leases", params, Renewal)
@@ -355,7 +355,7 @@ def report_progress(
     *,
     worker_id: WorkerId,
 ) -> list[FenceToken]:
-    """Store the progress of handlers, given as JSON text. See sql/finish/report_progress.sql."""
+    """Store the progress of handlers, given as JSON text."""
     params = fence_params(progress, worker_id) | {"progress": list(progress.values())}
     return fetch_values(connection, "finish/report_progress", params)
 
@@ -366,6 +366,6 @@ def check_leases(
     *,
     worker_id: WorkerId,
 ) -> list[Renewal]:
-    """Return the attempts that need attention. See sql/finish/check_leases.sql."""
+    """Return the attempts that need attention."""
     params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/check_leases", params, Renewal)

@@ -95,7 +95,7 @@ def unless_changed(connection: BaseDatabaseWrapper) -> Iterator[None]:
 
 
 def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
-    """Return ``[cancel_requested]``, or ``[]`` if it is lost. See sql/handlers/hold_job.sql."""
+    """Return ``[cancel_requested]``, or ``[]`` if it is lost."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return fetch_values(connection, "handlers/hold_job", params)
 
@@ -116,18 +116,18 @@ def has_transaction(connection: Executor) -> TypeGuard[BaseDatabaseWrapper]:
 
 
 def save_receipt(connection: Executor, success: Success) -> None:
-    """Record a success without writing the job's row. See sql/handlers/save_receipt.sql."""
+    """Record a success without writing the job's row."""
     execute(connection, "handlers/save_receipt", asdict(success))
 
 
 def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -> Success | None:
-    """Return a committed success, as this attempt's. See sql/handlers/read_receipt.sql."""
+    """Return a committed success, as this attempt's."""
     (receipt,) = fetch_values(connection, "handlers/read_receipt", {"job_id": job_id})
     return Success(job_id, fence_token, *json.loads(receipt)) if receipt else None
 
 
 def find_committed_jobs(connection: Executor, *, limit: int) -> list[tuple[Any, ...]]:
-    """Return the attempts that have a receipt. See sql/handlers/find_committed_jobs.sql."""
+    """Return the attempts that have a receipt."""
     return run(connection, "handlers/find_committed_jobs", {"limit": limit})
 
 
@@ -141,7 +141,7 @@ def complete_committed_jobs(connection: Executor, *, limit: int) -> None:
 def is_session_working(
     connection: Executor, pid: int | None, comment: str | None, *, age: timedelta
 ) -> bool:
-    """Return whether an answer may still come. See sql/handlers/is_session_working.sql."""
+    """Return whether an answer may still come."""
     params = {"pid": pid, "comment": comment, "age": age}
     return any(fetch_values(connection, "handlers/is_session_working", params))
 
@@ -149,7 +149,7 @@ def is_session_working(
 def cancel_orphaned_query(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> bool:
-    """Return whether the session still exists. See sql/handlers/cancel_orphaned_query.sql."""
+    """Return whether the session still exists."""
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     return bool(fetch_values(connection, "handlers/cancel_orphaned_query", params))
 
@@ -157,6 +157,6 @@ def cancel_orphaned_query(
 def end_orphaned_session(
     connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
 ) -> None:
-    """Release the locks of a lost connection. See sql/handlers/end_orphaned_session.sql."""
+    """Release the locks of a lost connection."""
     params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
     execute(connection, "handlers/end_orphaned_session", params)

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 
-from ..sql import statement
 from .execute import Executor, JobId, fetch_value, run
+from .sql import statement
 
 if TYPE_CHECKING:
     from .maintenance.partitions import Partition
@@ -20,7 +20,7 @@ CLOCK_SKEW: Final = timedelta(days=1)
 
 
 def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, datetime | None]:
-    """Return the parameters of ``@is_in_lifetimes``. See sql/partitions/read_lifetimes.sql."""
+    """Return the parameters of ``@is_in_lifetimes``."""
     params = {"ids": list(ids)}
     ((since, until, now, attempts),) = run(connection, "partitions/read_lifetimes", params)
     if attempts and count_attempts_between(connection, ids, since, until) != attempts:
@@ -32,13 +32,13 @@ def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, date
 def count_attempts_between(
     connection: Executor, ids: Sequence[JobId], since: datetime, until: datetime
 ) -> int:
-    """Count the attempts of jobs in a period. See sql/partitions/count_attempts_between.sql."""
+    """Count the attempts of jobs in a period."""
     params = {"ids": list(ids), "since": since, "until": until}
     return int(fetch_value(connection, "partitions/count_attempts_between", params))
 
 
 def measure_ids(connection: psycopg.Connection[Any], partition: Partition) -> None:
-    """Record which ids a partition has. See sql/partitions/measure_ids.sql."""
+    """Record which ids a partition has."""
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
     # Send literals. With parameters, the session's generic plan would lock every partition.
     with psycopg.ClientCursor(connection) as cursor:
@@ -48,5 +48,5 @@ def measure_ids(connection: psycopg.Connection[Any], partition: Partition) -> No
 def review_id_ranges(
     connection: Executor, *, since: datetime, limit: int
 ) -> dict[datetime, datetime]:
-    """Return when each partition was measured. See sql/partitions/review_id_ranges.sql."""
+    """Return when each partition was measured."""
     return dict(run(connection, "partitions/review_id_ranges", {"since": since, "limit": limit}))

@@ -16,7 +16,7 @@ from .monitoring.jobs import comment_of
 def request_inspection(
     connection: Executor, job_id: int, *, duration: timedelta
 ) -> datetime | None:
-    """Ask for a job's stack and log. See sql/administer/request_inspection.sql."""
+    """Ask for a job's stack and log."""
     params = {"job_id": job_id, "duration": duration}
     return next(iter(fetch_values(connection, "administer/request_inspection", params)), None)
 
@@ -28,7 +28,7 @@ def report_inspection(
     *,
     worker_id: WorkerId,
 ) -> None:
-    """Store a job's stack and log. See sql/finish/report_inspection.sql."""
+    """Store a job's stack and log."""
     job_id, fence_token = attempt
     params = {
         "job_id": job_id,
@@ -49,19 +49,19 @@ class BusySession:
 
 
 def cancel_job_queries(connection: Executor, job_id: int, *, since: datetime) -> list[BusySession]:
-    """Cancel the queries of a handler. See sql/administer/cancel_job_queries.sql."""
+    """Cancel the queries of a handler."""
     refresh_activity(connection)
     params = {"comment": comment_of(job_id), "since": since}
     return fetch_rows(connection, "administer/cancel_job_queries", params, BusySession)
 
 
 def end_sessions(connection: Executor, job_id: int, pids: list[int]) -> None:
-    """End the transactions of a handler. See sql/administer/end_sessions.sql."""
+    """End the transactions of a handler."""
     refresh_activity(connection)
     params = {"pids": pids, "comment": comment_of(job_id), "pgpool_comment": PGPOOL_COMMENT}
     execute(connection, "administer/end_sessions", params)
 
 
 def refresh_activity(connection: Executor) -> None:
-    """Forget what was read from pg_stat_activity. See sql/administer/refresh_activity.sql."""
+    """Forget what was read from pg_stat_activity."""
     execute(connection, "administer/refresh_activity", {})

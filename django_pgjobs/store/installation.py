@@ -73,5 +73,5 @@ def _hash(identity: str) -> str:
 
 
 def identify_tables(connection: Executor) -> str:
-    """Return the server's ids of our tables. See sql/observe/identify_tables.sql."""
+    """Return the server's ids of our tables."""
     return str(fetch_values(connection, "observe/identify_tables", {})[0])

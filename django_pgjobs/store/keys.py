@@ -1,4 +1,4 @@
-"""Statements for unique jobs that have a key policy: throttle, debounce or replace."""
+"""Statements for unique jobs that have a key policy. ``replacement`` has those that replace."""
 
 from __future__ import annotations
 
@@ -49,28 +49,6 @@ class Duplicate:
 
 
 @dataclass(frozen=True, slots=True)
-class Replaced:
-    """A job that has new arguments.
-
-    Attributes:
-        queue_name: where it is pending; None if it is not.
-        gates: where other jobs may now be unblocked.
-    """
-
-    queue_name: str | None
-    gates: list[str]
-
-
-@dataclass(frozen=True, slots=True)
-class Superseded:
-    """A job that will not run again, the job that takes its place, and the gates it holds up."""
-
-    id: JobId
-    successor_id: JobId | None
-    gates: list[str]
-
-
-@dataclass(frozen=True, slots=True)
 class Outdated:
     """The id of a waiting debounced job, and the values of the latest job with its key."""
 
@@ -98,7 +76,7 @@ class StoredOptions:
 
 
 def read_options(connection: Executor, ids: Iterable[JobId]) -> list[StoredOptions]:
-    """Return the options of unfinished jobs. See sql/keys/read_options.sql."""
+    """Return the options of unfinished jobs."""
     return fetch_rows(connection, "keys/read_options", {"ids": bigints(ids)}, StoredOptions)
 
 
@@ -107,7 +85,7 @@ def share_keys(
     jobs: Mapping[JobId, NewJob],
     former_gates: Sequence[Mapping[str, str]] = (),
 ) -> None:
-    """Record keys that are not in the unique index. See sql/keys/share_keys.sql."""
+    """Record keys that are not in the unique index."""
     params = {
         "ids": bigints(jobs),
         "key_gates": [key_gate(job) for job in jobs.values()],
@@ -118,62 +96,41 @@ def share_keys(
 
 
 def list_marker_slots(connection: Executor) -> list[int]:
-    """Return the slots that ``probe_sharers`` must check. See sql/keys/list_marker_slots.sql."""
+    """Return the slots that ``probe_sharers`` must check."""
     return fetch_values(connection, "keys/list_marker_slots", {})
 
 
 def probe_sharers(connection: Executor, jobs: Sequence[NewJob], slots: Sequence[int]) -> None:
-    """Fail if the snapshot misses a job that shares a key. See sql/keys/probe_sharers.sql."""
+    """Fail if the snapshot misses a job that shares a key."""
     gates = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
     execute(connection, "keys/probe_sharers", _keys(gates) | {"slots": list(slots)})
 
 
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Return the holders of shared keys by position. See sql/keys/find_sharers.sql."""
+    """Return the holders of shared keys by position."""
     params = {**_keys_and_gates(jobs), "have_parents": [bool(job.shared_key) for job in jobs]}
     return dict(run(connection, "keys/find_sharers", params))
 
 
 def find_holders(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
-    """Return the holders of keys by position. See sql/keys/find_holders.sql."""
+    """Return the holders of keys by position."""
     params = _indexed_keys(jobs) | {"are_throttled": [bool(job.key_policy) for job in jobs]}
     return dict(run(connection, "keys/find_holders", params))
 
 
 def find_expired(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
-    """Return the expired jobs that have these keys. See sql/keys/find_expired.sql."""
+    """Return the expired jobs that have these keys."""
     return fetch_values(connection, "keys/find_expired", _indexed_keys(jobs))
 
 
 def release_keys(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Free the keys of expired jobs; return those changed. See sql/keys/release_keys.sql."""
+    """Free the keys of expired jobs; return those changed."""
     return fetch_values(connection, "keys/release_keys", {"ids": bigints(ids)})
 
 
 def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Free the keys of locked jobs. See sql/keys/give_up_keys.sql."""
+    """Free the keys of locked jobs."""
     execute(connection, "keys/give_up_keys", {"ids": bigints(ids)})
-
-
-def list_parent_ids(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return what these jobs depend on. See sql/keys/list_parent_ids.sql."""
-    return fetch_values(connection, "keys/list_parent_ids", {"ids": bigints(ids)})
-
-
-def inherit_parents(
-    connection: Executor, job_id: JobId, old_ids: Iterable[JobId], parent_ids: Iterable[JobId]
-) -> list[str]:
-    """Copy dependencies to a new job; return its gate. See sql/keys/inherit_parents.sql."""
-    params = {"id": job_id, "old_ids": bigints(old_ids), "parent_ids": bigints(parent_ids)}
-    return fetch_values(connection, "keys/inherit_parents", params)
-
-
-def find_followers(
-    connection: Executor, ids: Iterable[JobId], parent_ids: Iterable[JobId]
-) -> list[JobId]:
-    """Return the jobs that wait for any of the others. See sql/keys/find_followers.sql."""
-    params = {"ids": bigints(ids), "parent_ids": bigints(parent_ids)}
-    return fetch_values(connection, "keys/find_followers", params)
 
 
 def find_duplicates(
@@ -183,106 +140,31 @@ def find_duplicates(
     starts_within: timedelta,
     own_id: int | None,
 ) -> list[Duplicate]:
-    """Return the unfinished jobs with the keys of ``jobs``. See sql/keys/find_duplicates.sql."""
+    """Return the unfinished jobs with the keys of ``jobs``."""
     params = {**_keys_and_gates(jobs), "starts_within": starts_within, "own_id": own_id}
     return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
 
 def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> dict[int, JobId]:
-    """Return which of ``ids`` has each job's key, by position. See sql/keys/match_keys.sql."""
+    """Return which of ``ids`` has each job's key, by position."""
     params = {**_keys_and_gates(jobs), "ids": bigints(ids)}
     del params["job_names"]
     return dict(run(connection, "keys/match_keys", params))
 
 
-def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs without waiting; return those locked. See sql/keys/lock_duplicates.sql."""
-    return fetch_values(connection, "keys/lock_duplicates", {"ids": bigints(ids)})
-
-
-def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs; return those that are still unfinished. See sql/keys/wait_for_duplicates.sql."""
-    return fetch_values(connection, "keys/wait_for_duplicates", {"ids": bigints(sorted(ids))})
-
-
 def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:
-    """Lock a job for each key; return the ids by position. See sql/keys/lock_debounced.sql."""
+    """Lock a job for each key; return the ids by position."""
     return dict(run(connection, "keys/lock_debounced", _keys_and_gates(jobs)))
 
 
 def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
-    """Lock debounced jobs with old arguments. See sql/keys/lock_outdated.sql."""
+    """Lock debounced jobs with old arguments."""
     return fetch_rows(connection, "keys/lock_outdated", {"ids": bigints(ids)}, Outdated)
 
 
-def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the jobs that have just finished after starting. See sql/keys/find_started.sql."""
-    return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
-
-
-def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
-    """Return when jobs were cancelled or superseded. See sql/keys/find_cancelled.sql."""
-    return dict(run(connection, "keys/find_cancelled", {"ids": bigints(ids)}))
-
-
-def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -> dict[int, JobId]:
-    """Map superseded jobs to their successors. See sql/keys/find_successors.sql."""
-    params = {"ids": bigints(cancelled), "completed_at": list(cancelled.values())}
-    return dict(run(connection, "keys/find_successors", params))
-
-
-def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Remove the keys of locked jobs, and block them. See sql/keys/supersede_jobs.sql."""
-    execute(connection, "keys/supersede_jobs", {"ids": bigints(ids)})
-
-
-def mark_superseded(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Make the running attempts of jobs their last. See sql/keys/mark_superseded.sql."""
-    execute(connection, "keys/mark_superseded", {"ids": bigints(ids)})
-
-
-def index_key(connection: Executor, job_id: JobId) -> None:
-    """Put a locked job's shared key into the unique index. See sql/keys/index_key.sql."""
-    execute(connection, "keys/index_key", {"id": job_id})
-
-
-def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the claimed jobs that must not start. See sql/keys/find_superseded.sql."""
-    return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
-
-
-def hand_over_dependents(
-    connection: Executor, ids: list[JobId] | None, *, has_succeeded: bool = False
-) -> list[Superseded]:
-    """Prepare superseded jobs for their end. See sql/keys/hand_over_dependents.sql."""
-    params = {"ids": ids, "has_succeeded": has_succeeded}
-    return fetch_rows(connection, "keys/hand_over_dependents", params, Superseded)
-
-
 def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map next runs to the jobs that have enqueued them. See sql/keys/find_next_runs.sql."""
+    """Map next runs to the jobs that have enqueued them."""
     return dict(run(connection, "keys/find_next_runs", {"ids": bigints(ids)}))
-
-
-def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:
-    """Give new arguments to locked jobs. See sql/keys/replace_jobs.sql."""
-    jobs = list(changes.values())
-    params = {
-        "ids": bigints(changes),
-        "payloads": [job.payload for job in jobs],
-        "payload_versions": [job.payload_version for job in jobs],
-        "metas": [job.meta for job in jobs],
-        "scheduled_at": [job.scheduled_at for job in jobs],
-        "delays": [job.delay for job in jobs],
-        "expires_at": [job.expires_at for job in jobs],
-        "expires_in": [job.expires_in for job in jobs],
-        "group_keys": [job.group_key for job in jobs],
-        "postpones": [job.sets_time for job in jobs],
-        "sets_expiry": [job.sets_expiry for job in jobs],
-        "at_most": [policy.at_most for policy in _policies(jobs)],
-        "debounce_gates": [key_gate(job) if job.is_debounced else None for job in jobs],
-    }
-    return fetch_rows(connection, "keys/replace_jobs", params, Replaced)
 
 
 def take_keys(
@@ -291,7 +173,7 @@ def take_keys(
     *,
     released: Sequence[JobId],
 ) -> list[KeyHolder]:
-    """Take the free keys for their periods. See sql/keys/take_keys.sql."""
+    """Take the free keys for their periods."""
     params = {**_keys(jobs), "periods": _periods(jobs), "released": bigints(released)}
     return fetch_rows(connection, "keys/take_keys", params, KeyHolder)
 
@@ -303,7 +185,7 @@ def keep_keys(
     *,
     gates: list[str] | None = None,
 ) -> None:
-    """Record which jobs hold these keys. See sql/keys/keep_keys.sql."""
+    """Record which jobs hold these keys."""
     params = {**_keys(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
     execute(connection, "keys/keep_keys", params | {"key_gates": gates})
 
@@ -332,25 +214,25 @@ def keep_latest(
 
 
 def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Like ``keep_latest``, for jobs that are starting. See sql/keys/keep_debounced.sql."""
+    """Like ``keep_latest``, for jobs that are starting."""
     execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": redrivable_for()})
 
 
 def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetime) -> list[JobId]:
-    """Return the finished jobs that have succeeded. See sql/keys/find_successes.sql."""
+    """Return the finished jobs that have succeeded."""
     params = {"ids": bigints(ids), "since": since}
     return fetch_values(connection, "keys/find_successes", params)
 
 
 def find_by_key(connection: Executor, job: NewJob) -> JobId | None:
-    """Return the id of the job with this one's key, if any. See sql/keys/find_by_key.sql."""
+    """Return the id of the job with this one's key, if any."""
     params = {name: getattr(job, name) for name in ("tenant_id", "job_name", "idempotency_key")}
     (found,) = fetch_values(connection, "keys/find_by_key", params | {"key_gate": key_gate(job)})
     return None if found is None else JobId(found)
 
 
 def prune_keys(connection: Executor, *, limit: int) -> int:
-    """Delete keys whose period is over. See sql/keys/prune_keys.sql."""
+    """Delete keys whose period is over."""
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
 
 
@@ -360,13 +242,14 @@ def redrivable_for() -> timedelta:
     return (get_settings().history_retention or LONGEST_DURATION) + timedelta(days=2)
 
 
-def _policies(jobs: Sequence[NewJob]) -> list[KeyPolicy]:
+def key_policies(jobs: Sequence[NewJob]) -> list[KeyPolicy]:
+    """Return the policies of jobs that all have one."""
     """Return the policies of jobs that all have one."""
     return [job.key_policy for job in jobs if job.key_policy]
 
 
 def _periods(jobs: Sequence[NewJob]) -> list[timedelta]:
-    return [policy.period for policy in _policies(jobs)]
+    return [policy.period for policy in key_policies(jobs)]
 
 
 def _keys_and_gates(jobs: Sequence[NewJob]) -> dict[str, Any]:

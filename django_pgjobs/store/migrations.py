@@ -1,14 +1,16 @@
-"""Tell whether a handler's query failed because its code was deployed before ``migrate`` ran."""
+"""Load migrations, and tell whether a query failed because ``migrate`` has not run yet."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import cache, lru_cache
+from threading import Lock
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from django.apps import apps
 from django.db import DEFAULT_DB_ALIAS, router
+from django.db.migrations.loader import MigrationLoader
 
 from .connections.sessions import SessionOptions, connect
 from .execute import Executor, run
@@ -17,6 +19,9 @@ from .outages import connection_of
 
 if TYPE_CHECKING:
     from django.db.migrations import Migration
+
+
+_importing: Final = Lock()
 
 
 def awaited_migration(chain: Iterable[BaseException]) -> str | None:
@@ -28,7 +33,7 @@ def awaited_migration(chain: Iterable[BaseException]) -> str | None:
 
 
 def list_applied_migrations(connection: Executor) -> set[tuple[str, str]]:
-    """Return the app and name of each. See sql/handlers/list_applied_migrations.sql."""
+    """Return the app and name of each."""
     return set(run(connection, "handlers/list_applied_migrations", {}))
 
 
@@ -68,7 +73,18 @@ def _may_migrate(alias: str, app: str) -> bool:
 @cache
 def _load_migrations() -> dict[tuple[str, str], Migration]:
     # A process that only enqueues shouldn't pay for this import.
-    from .migration_loader import ThreadSafeLoader  # noqa: PLC0415
 
     nodes = ThreadSafeLoader(None).graph.nodes
     return {key: migration for key in sorted(nodes) if (migration := nodes[key])}
+
+
+# Load the project's migrations from any thread, as a worker does for each of its shards.
+
+
+class ThreadSafeLoader(MigrationLoader):
+    """Django's loader reloads each package of migrations, which breaks another thread's import."""
+
+    def load_disk(self) -> None:
+        # Not around the query of the applied migrations, which hangs while a shard is down.
+        with _importing:
+            super().load_disk()

@@ -58,7 +58,7 @@ class StoredPiece:
 
 
 def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
-    """Store the text of attempts that have their lease. See sql/output/append_output.sql."""
+    """Store the text of attempts that have their lease."""
     params = {
         "pieces": json.dumps(pieces, default=vars, ensure_ascii=False),
         "worker_id": worker_id,
@@ -67,7 +67,7 @@ def append_output(connection: Executor, pieces: list[NewPiece], *, worker_id: Wo
 
 
 def discard_output(connection: Executor, pieces: list[NewPiece], *, worker_id: WorkerId) -> None:
-    """Delete the earlier rows of each piece's section. See sql/output/discard_output.sql."""
+    """Delete the earlier rows of each piece's section."""
     params = {"pieces": json.dumps(pieces, default=vars), "worker_id": worker_id}
     execute(connection, "output/discard_output", params)
 
@@ -75,7 +75,7 @@ def discard_output(connection: Executor, pieces: list[NewPiece], *, worker_id: W
 def resume_output(
     connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
 ) -> list[KeptOutput]:
-    """Prepare for the first text of later attempts. See sql/output/resume_output.sql."""
+    """Prepare for the first text of later attempts."""
     params = fence_params(attempts, worker_id)
     return fetch_rows(connection, "output/resume_output", params, KeptOutput)
 
@@ -83,7 +83,7 @@ def resume_output(
 def read_output(
     connection: Executor, readers: Sequence[tuple[int, int, int | None]]
 ) -> list[list[StoredPiece]]:
-    """Return the rows for each job id, claim and number. See sql/output/read_output.sql."""
+    """Return the rows for each job id, claim and number."""
     found: list[list[StoredPiece]] = [[] for _ in readers]
     for start in range(0, len(readers), _READERS):
         ids, claims, numbers = map(list, zip(*readers[start : start + _READERS], strict=True))
@@ -94,5 +94,5 @@ def read_output(
 
 
 def search_output(connection: Executor, ids: Iterable[int], texts: Iterable[str]) -> list[int]:
-    """Return the jobs whose output has one of the texts. See sql/output/search_output.sql."""
+    """Return the jobs whose output has one of the texts."""
     return fetch_values(connection, "output/search_output", {"ids": [*ids], "texts": [*texts]})

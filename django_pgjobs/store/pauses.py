@@ -22,15 +22,15 @@ class JobPauseState:
 
 
 def read_job_pauses(connection: Executor) -> list[JobPauseState]:
-    """Return the paused job names. See sql/job_names/read_job_pauses.sql."""
+    """Return the paused job names."""
     return fetch_rows(connection, "job_names/read_job_pauses", {}, JobPauseState)
 
 
 def end_job_pauses(connection: Executor) -> list[str]:
-    """Delete expired pauses; return their job names. See sql/job_names/end_job_pauses.sql."""
+    """Delete expired pauses; return their job names."""
     return fetch_values(connection, "job_names/end_job_pauses", {})
 
 
 def release_resumed_jobs(connection: Executor, *, limit: int) -> list[str]:
-    """Unblock jobs; return their queues. See sql/job_names/release_resumed_jobs.sql."""
+    """Unblock jobs; return their queues."""
     return fetch_values(connection, "job_names/release_resumed_jobs", {"limit": limit})

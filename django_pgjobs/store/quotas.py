@@ -33,7 +33,7 @@ class UsedQuota:
 
 
 def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
-    """Count new jobs, or return the quotas that reject them. See sql/quotas/admit_jobs.sql."""
+    """Count new jobs, or return the quotas that reject them."""
     kinds = Counter((job.tenant_id, job.queue, job.priority) for job in jobs)
     params = {
         "tenant_ids": bigints(tenant_id for tenant_id, _, _ in kinds),
@@ -45,15 +45,15 @@ def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
 
 
 def count_pending_jobs(connection: Executor, *, limit: int) -> list[int]:
-    """Refresh the pending counts of quotas. See sql/quotas/count_pending_jobs.sql."""
+    """Refresh the pending counts of quotas."""
     return fetch_values(connection, "quotas/count_pending_jobs", {"limit": limit})
 
 
 def count_backlogs(connection: Executor) -> list[int]:
-    """Refresh the backlog counts of quotas. See sql/quotas/count_backlogs.sql."""
+    """Refresh the backlog counts of quotas."""
     return fetch_values(connection, "quotas/count_backlogs", {})
 
 
 def prune_counts(connection: Executor, *, limit: int) -> int:
-    """Delete expired enqueue counts. See sql/quotas/prune_counts.sql."""
+    """Delete expired enqueue counts."""
     return len(fetch_values(connection, "quotas/prune_counts", {"limit": limit}))

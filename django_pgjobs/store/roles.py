@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from .execute import Executor, execute, fetch_values
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from .execute import Executor, execute, fetch_values, run
 
 #: Where ``may_call_insert`` has held, by alias and database name. Not by connection, because many
 #: sites open one for each request.
@@ -15,25 +18,65 @@ def forget_insert_functions() -> None:
 
 
 def may_cancel(connection: Executor) -> bool:
-    """Return whether this role may cancel jobs. See sql/roles/may_cancel.sql."""
+    """Return whether this role may cancel jobs."""
     return any(fetch_values(connection, "roles/may_cancel", {}))
 
 
 def may_call_insert(connection: Executor) -> bool:
-    """Return whether the insert functions are usable. See sql/roles/may_call_insert.sql."""
+    """Return whether the insert functions are usable."""
     return any(fetch_values(connection, "roles/may_call_insert", {}))
 
 
 def may_read_results(connection: Executor) -> bool:
-    """Return whether this role may read results. See sql/roles/may_read_results.sql."""
+    """Return whether this role may read results."""
     return any(fetch_values(connection, "roles/may_read_results", {}))
 
 
 def read_tenant_setting(connection: Executor) -> str:
-    """Return ``app.tenant_id``, or an empty string. See sql/roles/read_tenant_setting.sql."""
+    """Return ``app.tenant_id``, or an empty string."""
     return "".join(fetch_values(connection, "roles/read_tenant_setting", {}))
 
 
 def set_tenant_setting(connection: Executor, tenant: str) -> None:
-    """Set ``app.tenant_id`` for this transaction. See sql/roles/set_tenant_setting.sql."""
+    """Set ``app.tenant_id`` for this transaction."""
     execute(connection, "roles/set_tenant_setting", {"tenant": tenant})
+
+
+# Read the privileges and row-level security of database roles from the catalog.
+
+
+class Privilege(NamedTuple):
+    """A privilege on a table or sequence, or with ``column`` on one of its columns."""
+
+    relation: str
+    name: str
+    column: str
+
+
+def list_process_roles(connection: Executor, *, is_worker: bool) -> list[tuple[str, str]]:
+    """Return the name and process of each role."""
+    return list(run(connection, "roles/list_process_roles", {"is_worker": is_worker}))
+
+
+def list_missing_privileges(
+    connection: Executor, role: str | None, needed: Sequence[Privilege], functions: Iterable[str]
+) -> list[str]:
+    """Return the objects that a role can't use."""
+    params = {
+        "role": role,
+        "relations": [one.relation for one in needed],
+        "privileges": [one.name for one in needed],
+        "columns": [one.column for one in needed],
+        "functions": list(functions),
+    }
+    return fetch_values(connection, "roles/list_missing_privileges", params)
+
+
+def list_unprotected_tables(connection: Executor, tables: Iterable[str]) -> list[str]:
+    """Return those without our policies."""
+    return fetch_values(connection, "roles/list_unprotected_tables", {"tables": list(tables)})
+
+
+def may_maintain(connection: Executor, *, with_ddl: bool) -> bool:
+    """Return whether this role may run maintenance."""
+    return any(fetch_values(connection, "roles/may_maintain", {"with_ddl": with_ddl}))

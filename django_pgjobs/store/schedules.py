@@ -60,7 +60,7 @@ class FiredSlot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Advance:
-    """The new state of a schedule that was handled; see sql/schedules/advance_schedules.sql."""
+    """The new state of a schedule that was handled; see advance_schedules."""
 
     id: int
     handled_until: datetime | None
@@ -95,7 +95,7 @@ class LateSchedule:
 def lock_due_schedules(
     connection: Executor, *, limit: int, now: datetime | None = None
 ) -> list[DueSchedule]:
-    """Lock and return the schedules that are due. See sql/schedules/lock_due_schedules.sql."""
+    """Lock and return the schedules that are due."""
     params = {"limit": limit, "now": now}
     return fetch_rows(connection, "schedules/lock_due_schedules", params, DueSchedule)
 
@@ -103,7 +103,7 @@ def lock_due_schedules(
 def list_unfinished_jobs(
     connection: Executor, ids: Sequence[JobId], *, now: datetime | None = None
 ) -> list[JobId]:
-    """Return the jobs that have not finished. See sql/schedules/list_unfinished_jobs.sql."""
+    """Return the jobs that have not finished."""
     return fetch_values(
         connection, "schedules/list_unfinished_jobs", {"ids": list(ids), "now": now}
     )
@@ -112,13 +112,13 @@ def list_unfinished_jobs(
 def find_held_slots(
     connection: Executor, firings: Sequence[Firing], aliases: str
 ) -> list[HeldSlot]:
-    """Return the times whose unique key is taken. See sql/schedules/find_held_slots.sql."""
+    """Return the times whose unique key is taken."""
     params = _keys(firings) | {"aliases": aliases}
     return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
 
 def find_expired_slots(connection: Executor, firings: Sequence[Firing]) -> list[JobId]:
-    """Return the expired jobs with these keys. See sql/schedules/find_expired_slots.sql."""
+    """Return the expired jobs with these keys."""
     return fetch_values(connection, "schedules/find_expired_slots", _keys(firings))
 
 
@@ -132,7 +132,7 @@ def _keys(firings: Sequence[Firing]) -> dict[str, Any]:
 def fire_slots(
     connection: Executor, firings: Sequence[Firing], *, now: datetime | None = None
 ) -> list[FiredSlot]:
-    """Enqueue a job for each time that has not fired. See sql/schedules/fire_slots.sql."""
+    """Enqueue a job for each time that has not fired."""
     params: dict[str, Any] = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
@@ -153,7 +153,7 @@ def fire_slots(
 def skip_slots(
     connection: Executor, slots: Sequence[tuple[int, datetime]], *, now: datetime | None = None
 ) -> None:
-    """Record (schedule id, time) pairs as skipped. See sql/schedules/skip_slots.sql."""
+    """Record (schedule id, time) pairs as skipped."""
     params = {
         "schedule_ids": [schedule_id for schedule_id, _ in slots],
         "slots": [slot for _, slot in slots],
@@ -165,7 +165,7 @@ def skip_slots(
 def advance_schedules(
     connection: Executor, advances: Sequence[Advance], *, now: datetime | None = None
 ) -> None:
-    """Advance schedules to their next scheduled times. See sql/schedules/advance_schedules.sql."""
+    """Advance schedules to their next scheduled times."""
     params = {
         "ids": [advance.id for advance in advances],
         "handled_until": [advance.handled_until for advance in advances],
@@ -182,7 +182,7 @@ def advance_schedules(
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:
-    """Delete the records of old scheduled times. See sql/schedules/prune_slots.sql."""
+    """Delete the records of old scheduled times."""
     params = {"retention": retention, "limit": limit, "now": now}
     return fetch_values(connection, "schedules/prune_slots", params)
 
@@ -190,6 +190,6 @@ def prune_slots(
 def list_late_schedules(
     connection: Executor, *, late_after: timedelta, limit: int, now: datetime | None = None
 ) -> list[LateSchedule]:
-    """Return schedules that have not fired in time. See sql/observe/list_late_schedules.sql."""
+    """Return schedules that have not fired in time."""
     params = {"late_after": late_after, "limit": limit, "now": now}
     return fetch_rows(connection, "observe/list_late_schedules", params, LateSchedule)

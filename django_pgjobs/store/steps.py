@@ -59,7 +59,7 @@ class SavedStep:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """The state of a wait and its messages. See sql/steps/begin_wait.sql."""
+    """The state of a wait and its messages."""
 
     time_left: timedelta | None
     message: str | None
@@ -69,7 +69,7 @@ class Wait:
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """The state of a job or batch that a job waits for. See sql/steps/read_awaited.sql."""
+    """The state of a job or batch that a job waits for."""
 
     is_known: bool = True
     has_lost_results: bool = False
@@ -97,14 +97,14 @@ class Review:
 
 
 def read_steps(connection: Executor, job_id: int) -> list[Step]:
-    """Return a job's steps. See sql/steps/read_steps.sql."""
+    """Return a job's steps."""
     return fetch_rows(connection, "steps/read_steps", {"job_id": job_id}, Step)
 
 
 def save_step(
     connection: Executor, job_id: int, fence_token: int, step: Step, duration: timedelta
 ) -> SavedStep | None:
-    """Record a finished step; return None if the lease is lost. See sql/steps/save_step.sql."""
+    """Record a finished step; return None if the lease is lost."""
     params = _params_of(job_id, fence_token, step) | {
         "duration": duration,
         "timed_out": step.timed_out,
@@ -133,7 +133,7 @@ def begin_wait(
     *,
     is_watched: bool,
 ) -> Wait | None:
-    """Record a wait; return None if the lease is lost. See sql/steps/begin_wait.sql."""
+    """Record a wait; return None if the lease is lost."""
     params = _params_of(job_id, fence_token, step) | {
         "timeout": _seconds(timeout),
         "until": timeout if isinstance(timeout, datetime) else None,
@@ -161,45 +161,45 @@ def _params_of(job_id: int, fence_token: int, step: Step) -> dict[str, object]:
 
 
 def reset_attempts(connection: Executor, job_id: int, fence_token: int) -> bool:
-    """Count attempts from 1 again, unless the row is locked. See sql/steps/reset_attempts.sql."""
+    """Count attempts from 1 again, unless the row is locked."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return bool(run(connection, "steps/reset_attempts", params))
 
 
 def is_breaker_open(connection: Executor, job_id: int, breaker: str | None) -> bool:
-    """Return whether a failed step keeps its try. See sql/steps/is_breaker_open.sql."""
+    """Return whether a failed step keeps its try."""
     params = {"job_id": job_id, "breaker": breaker}
     return any(fetch_values(connection, "steps/is_breaker_open", params))
 
 
 def wait_for_streams(connection: Executor, job_id: int, topics: list[str]) -> None:
-    """Wait for the uncommitted messages of streams. See sql/steps/wait_for_streams.sql."""
+    """Wait for the uncommitted messages of streams."""
     execute(connection, "steps/wait_for_streams", {"job_id": job_id, "topics": topics})
 
 
 def close_message(
     connection: Executor, job_id: int, fence_token: int, name: str
 ) -> list[str | None]:
-    """Return ``[message]``, or ``[]`` if the lease is lost. See sql/steps/close_message.sql."""
+    """Return ``[message]``, or ``[]`` if the lease is lost."""
     params = {"job_id": job_id, "fence_token": fence_token, "name": name}
     return fetch_values(connection, "steps/close_message", params)
 
 
 def check_awaited(connection: Executor, job_id: int, step: Step) -> Awaited | None:
-    """Return what a step waits for, if unfinished. See sql/steps/check_awaited.sql."""
+    """Return what a step waits for, if unfinished."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
     (is_circular,) = fetch_values(connection, "steps/check_awaited", params)
     return None if is_circular is None else Awaited(is_circular=is_circular)
 
 
 def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> Awaited:
-    """Return the state of what a step waits for. See sql/steps/read_awaited.sql."""
+    """Return the state of what a step waits for."""
     params = {"awaited_id": step.awaited_id, "kind": step.kind, "max_bytes": max_bytes}
     return fetch_rows(connection, "steps/read_awaited", params, Awaited)[0]
 
 
 def find_recipient(connection: Executor, job_id: int) -> Recipient | None:
-    """Return an unfinished job, or None. See sql/steps/find_recipient.sql."""
+    """Return an unfinished job, or None."""
     rows = fetch_rows(connection, "steps/find_recipient", {"job_id": job_id}, Recipient)
     return next(iter(rows), None)
 
@@ -213,7 +213,7 @@ def insert_message(
     *,
     topic: str | None = None,
 ) -> bool | None:
-    """Return whether it was accepted; None without the job. See sql/steps/insert_message.sql."""
+    """Return whether it was accepted; None without the job."""
     params = {"job_id": job_id, "name": name, "topic": topic or name, "key": key}
     rows = run(
         connection, "steps/insert_message", params | {"payload": payload, "limit": MAX_UNREAD}
@@ -227,28 +227,28 @@ def insert_message(
 
 
 def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:
-    """Make suspended jobs pending, and return their queues. See sql/steps/resume_jobs.sql."""
+    """Make suspended jobs pending, and return their queues."""
     params = {"ids": [job_id for job_id, _ in waits], "names": [name for _, name in waits]}
     return fetch_values(connection, "steps/resume_jobs", params)
 
 
 def review_messages(connection: Executor, *, limit: int) -> list[Review]:
-    """Examine new messages. See sql/steps/review_messages.sql."""
+    """Examine new messages."""
     return fetch_rows(connection, "steps/review_messages", {"limit": limit}, Review)
 
 
 def review_waits(connection: Executor, *, after: int, limit: int) -> list[Review]:
-    """Examine the waits for jobs and batches. See sql/steps/review_waits.sql."""
+    """Examine the waits for jobs and batches."""
     return fetch_rows(connection, "steps/review_waits", {"after": after, "limit": limit}, Review)
 
 
 def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:
-    """Delete a step and the later ones; return their names. See sql/steps/rewind_steps.sql."""
+    """Delete a step and the later ones; return their names."""
     return fetch_values(connection, "steps/rewind_steps", {"job_id": job_id, "name": name})
 
 
 def delete_steps(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Delete the steps, messages and output of old history. See sql/steps/delete_steps.sql."""
+    """Delete the steps, messages and output of old history."""
     execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})

@@ -15,7 +15,7 @@ from ..administration.access.grants import (
 )
 from ..conf import PgJobsSettings, get_settings
 from ..store.connections.sessions import SessionOptions, connect
-from ..store.grants import may_maintain
+from ..store.roles import may_maintain
 from .outages import describe
 
 logger = logging.getLogger("django_pgjobs")

@@ -18,7 +18,7 @@ from ..gate_names import LIMIT
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
-from ..store.gates.admission import (
+from ..store.gates.unblocking import (
     Head,
     UnblockedLimit,
     list_blocked_gates,

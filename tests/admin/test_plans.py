@@ -10,7 +10,7 @@ from django.test.utils import CaptureQueriesContext
 from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.jobs import counts as job_counts
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.monitoring.transactions import limit_run_time
+from django_pgjobs.store.monitoring.server import limit_run_time
 from tests.fix_database import empty_tables
 
 from .conftest import url

@@ -13,7 +13,7 @@ from django_pgjobs.admin.job_names.figures import WEEK, Figures, Percentiles
 from django_pgjobs.conf.releases import checksum_of, release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner
 from django_pgjobs.models.job_names import JobPeriod
-from django_pgjobs.store.monitoring.minutes import MinuteCount, count_minute
+from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute
 from tests import factories
 
 from .conftest import url

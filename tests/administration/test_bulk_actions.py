@@ -17,7 +17,7 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.bulk_actions import BulkActor
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.administer import Ends
+from django_pgjobs.store.redrives import Ends
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
 

@@ -27,7 +27,8 @@ from django_pgjobs.compat import (
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
+from django_pgjobs.store.administer import cancel_jobs
+from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.worker.attempts import context_of
 from tests.app import tasks
 from tests.factories import WORKER

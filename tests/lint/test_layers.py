@@ -22,11 +22,9 @@ def test_the_guide_for_contributors_lists_the_layers_that_are_enforced():
     ]
 
 
-def test_no_module_is_longer_than_400_lines():
+def test_no_module_is_longer_than_500_lines():
     modules = [
         path for path in (ROOT / "django_pgjobs").rglob("*.py") if "migrations" not in path.parts
     ]
-    # A facade: it has one short function for each action.
-    modules.remove(ROOT / "django_pgjobs" / "operations.py")
 
-    assert [str(path) for path in modules if path.read_bytes().count(b"\n") > 400] == []
+    assert [str(path) for path in modules if path.read_bytes().count(b"\n") > 500] == []

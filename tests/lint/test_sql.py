@@ -1,4 +1,4 @@
-"""Every statement file has the form that CONTRIBUTING.md describes."""
+"""Every statement has the form that CONTRIBUTING.md describes."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ def store_functions():
                 constants = [node for node in ast.walk(function) if isinstance(node, ast.Constant)]
                 names = {str(node.value) for node in constants} & set(BY_NAME)
                 if names:
-                    found.append((function, names))
+                    found.append((path, function, names))
     return found
 
 
 @each_file
-def test_the_first_line_names_the_file_and_says_what_it_does(file):
-    assert re.fullmatch(rf"-- {file.path.stem}: \S.*\.", file.lines[0])
+def test_the_first_line_names_it_and_says_what_it_does(file):
+    assert re.fullmatch(rf"-- {file.name}: \S.*\.", file.lines[0])
 
 
 @each_file
@@ -79,7 +79,7 @@ def test_every_placeholder_is_cast_to_the_documented_type(file):
         name: {TYPES.get(type_name, type_name)} for name, type_name in file.documented.items()
     }
     # The name of a table goes in as text and is looked up by the server.
-    if file.path.stem == "list_partitions":
+    if file.stem == "list_partitions":
         casts["table_name"] = {"regclass"}
 
     assert file.placeholders == casts
@@ -140,12 +140,17 @@ def test_running_rows_are_found_by_their_own_epochs():
 
 
 @each_file
-def test_one_store_function_executes_it_under_its_own_name(file):
-    functions = [(function, names) for function, names in store_functions() if file.name in names]
-    alone = [one for one, names in functions if names == {file.name}]
+def test_one_function_beside_it_executes_it_under_its_own_name(file):
+    callers = [caller for caller in store_functions() if file.name in caller[2]]
+    (module,) = {path for path, _, _ in callers}
+    # Others put several statements into one transaction.
+    alone = [function.name for _, function, names in callers if names == {file.name}]
 
-    # Or those that put several statements into one transaction.
-    for function in alone or [function for function, _ in functions]:
-        assert f"sql/{file.name}.sql" in ast.get_docstring(function)
-    assert functions
-    assert [function.name for function in alone] in ([file.path.stem], [])
+    assert alone in ([file.stem], [])
+    assert file.path in (module.with_suffix(".sql"), module.with_name(f"{file.stem}.sql"))
+
+
+def test_no_file_is_much_longer_than_600_lines():
+    paths = {file.path for file in FILES}
+
+    assert [path.name for path in paths if path.read_bytes().count(b"\n") > 660] == []

@@ -11,10 +11,10 @@ import psycopg
 import pytest
 
 from django_pgjobs.maintenance.bloat.epochs import EpochKeeper
-from django_pgjobs.sql import statement
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.maintenance.epochs import read_epochs
+from django_pgjobs.store.sql import statement
 from tests.worker.claims import claimer, fill, finish
 
 BATCH = 100

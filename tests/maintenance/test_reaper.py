@@ -10,8 +10,7 @@ from django_pgjobs import signals
 from django_pgjobs.maintenance.reaper import Reaper, _has_gap
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.maintenance.upkeep import record_reaper_run
-from django_pgjobs.store.monitoring.minutes import read_history
-from django_pgjobs.store.monitoring.statistics import read_statistics
+from django_pgjobs.store.monitoring.statistics import read_history, read_statistics
 from tests import factories
 
 LEASE = timedelta(minutes=5)

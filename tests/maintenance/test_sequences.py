@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connections
 
-from django_pgjobs.store.maintenance.sequences import advance_sequence, advance_sequences
+from django_pgjobs.store.maintenance.restores import advance_sequence, advance_sequences
 from django_pgjobs.store.shards.ids import FIRST_ID, advance_fence, number_shard
 from tests import factories
 

@@ -13,9 +13,9 @@ from django.db import connections
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance import maintainer
-from django_pgjobs.sql import statement
 from django_pgjobs.store import execute
 from django_pgjobs.store.maintenance.upkeep import find_maintenance_work
+from django_pgjobs.store.sql import statement
 from django_pgjobs.store.steps import insert_message
 from tests import factories
 from tests.fix_workers import wait_until

@@ -17,7 +17,7 @@ from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.observability.samples import UP, read_samples
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.monitoring.explain import explain
-from django_pgjobs.store.monitoring.transactions import read_only
+from django_pgjobs.store.monitoring.server import read_only
 from tests import factories
 from tests.admin.test_rights import every_url
 

@@ -13,9 +13,8 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.observability.scaling import read_wanted_slots, wanted_slots
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.monitoring.minutes import QueueHistory
 from django_pgjobs.store.monitoring.queues import QueueState
-from django_pgjobs.store.monitoring.statistics import Statistic
+from django_pgjobs.store.monitoring.statistics import QueueHistory, Statistic
 from tests import factories
 
 TARGET = timedelta(minutes=5)

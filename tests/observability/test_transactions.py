@@ -14,7 +14,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.queues import count_pending
-from django_pgjobs.store.monitoring.transactions import read_in_time, read_now, read_only
+from django_pgjobs.store.monitoring.server import read_in_time, read_now, read_only
 from tests import factories
 
 SETTINGS = (

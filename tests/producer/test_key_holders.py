@@ -16,7 +16,8 @@ from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.models.internal import BatchOutcome
-from django_pgjobs.store.gates.dependencies import keep_members, keep_parents
+from django_pgjobs.store.gates.batches import keep_members
+from django_pgjobs.store.gates.dependencies import keep_parents
 from django_pgjobs.store.keys import prune_keys
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.testing.worker import InlineWorker

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 
 import psycopg
 
-from django_pgjobs.sql import statement
+from django_pgjobs.store.sql import statement
 
 #: An advisory lock on (operation, number of the pause), which the explorer holds until it releases
 #: the operation.

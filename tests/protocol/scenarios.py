@@ -13,9 +13,19 @@ from django_pgjobs.maintenance.bloat.running_epochs import RunningEpochs
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
 from django_pgjobs.producer.dependents import unblock_dependents, watch
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import administer, claim, enqueue, finish, keys, schedules
+from django_pgjobs.store import (
+    administer,
+    claim,
+    enqueue,
+    finish,
+    keys,
+    redrives,
+    replacement,
+    schedules,
+)
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.gates import admission as gates
+from django_pgjobs.store.gates import unblocking
 from django_pgjobs.store.gates.admission import Entry, Refusal
 from django_pgjobs.store.gates.dependencies import (
     Dependency,
@@ -83,7 +93,7 @@ def cancelling(connection, env):
 
 
 def redriving(connection, env):
-    return [row.is_redriven for row in administer.redrive_jobs(connection, [env["job"].id])]
+    return [row.is_redriven for row in redrives.redrive_jobs(connection, [env["job"].id])]
 
 
 def expiring(connection, env):
@@ -191,9 +201,9 @@ def stepping_aside(index: int):
 
 def opening(connection, env):
     if env["gate"].startswith("limit"):
-        gates.unblock_limits(connection, {env["gate"]: 0})
+        unblocking.unblock_limits(connection, {env["gate"]: 0})
     else:
-        gates.unblock_groups(connection, [env["gate"]])
+        unblocking.unblock_groups(connection, [env["gate"]])
     return True
 
 
@@ -255,7 +265,7 @@ def replacing(connection, env):
     job = new_job(idempotency_key="k", key_policy=policy, payload='{"text": "new"}')
     with connection.transaction():
         locked = keys.lock_debounced(connection, [job])
-        return bool(keys.replace_jobs(connection, dict.fromkeys(locked.values(), job)))
+        return bool(replacement.replace_jobs(connection, dict.fromkeys(locked.values(), job)))
 
 
 def claiming_payload(connection, env):
@@ -278,9 +288,9 @@ def holding_cancellations(connection, env):
 def redriving_with_dependents(connection, env):
     """As administration.operations.redrive does."""
     parent, _ = env["family"]
-    redriven = [row.id for row in administer.redrive_jobs(connection, [parent])]
+    redriven = [row.id for row in redrives.redrive_jobs(connection, [parent])]
     behind = find_dependents(connection, redriven, limit=10)
-    redriven += [row.id for row in administer.redrive_jobs(connection, behind)]
+    redriven += [row.id for row in redrives.redrive_jobs(connection, behind)]
     hold_jobs(connection, redriven)
     return redriven
 

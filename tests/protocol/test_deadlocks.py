@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
+from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
 from django_pgjobs.store.maintenance.epochs import (
@@ -22,6 +22,7 @@ from django_pgjobs.store.maintenance.epochs import (
     write_floors,
 )
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, grant_grace, reap_leases
+from django_pgjobs.store.redrives import redrive_jobs
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer, fill
 

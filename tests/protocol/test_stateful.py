@@ -28,12 +28,13 @@ from hypothesis.stateful import (
 )
 
 from django_pgjobs.states import FINAL, JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
+from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, reap_leases
+from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
 from tests.fix_database import empty_rows
 from tests.invariants import check_invariants

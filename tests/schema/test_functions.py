@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.store.monitoring.schema import read_schema
+from django_pgjobs.store.sql import read_sources
 from tests.fix_database import database
 from tools.plans import PACKAGE, find_unreleased, generate, read_functions, write
 
@@ -22,8 +23,10 @@ def empty(conninfo):
 
 @pytest.fixture
 def package(tmp_path):
-    for folder in ("migrations", "schema", "sql"):
-        shutil.copytree(PACKAGE / folder, tmp_path / folder)
+    for folder in ("migrations", "schema", "store"):
+        shutil.copytree(
+            PACKAGE / folder, tmp_path / folder, ignore=shutil.ignore_patterns("*.pyc")
+        )
     return tmp_path
 
 
@@ -48,15 +51,16 @@ def test_the_generated_files_are_up_to_date(empty):
 
 
 def test_a_new_parameter_reaches_a_new_insert_function_and_its_callers(empty, package):
-    edit(package / "sql/enqueue/wake_workers.sql", "0.5", "%(share)s::float8")
+    edit(package / "store/enqueue.sql", "0.5", "%(share)s::float8")
 
     write(empty, package)
 
     name = read_functions(package)["pgjobs_insert_job"].name
     assert name != read_functions()["pgjobs_insert_job"].name
-    call = (package / "sql/enqueue/enqueue_job_and_wake.sql").read_text()
+    sources = read_sources(package / "store")
+    call = sources["enqueue/enqueue_job_and_wake"].text
     assert all(part in call for part in (name, "-- share ", "%(share)s::float8"))
-    assert name in (package / "sql/roles/may_call_insert.sql").read_text()
+    assert name in sources["roles/may_call_insert"].text
     objects = run(empty, *sorted(package.glob("migrations/sql/*.up.sql")))
     assert {name, "pgjobs_insert_job"} <= {one.name for one in objects}
 

@@ -8,8 +8,9 @@ from django_pgjobs.administration.operations import purge
 from django_pgjobs.job_columns import COLUMNS
 from django_pgjobs.job_data import GATE, PLACES, TRACE, place_of, places_of
 from django_pgjobs.models.steps import JobCursor
+from django_pgjobs.store.sql import sources
 from tests import factories
-from tools.grants import PACKAGE, our_relations
+from tools.grants import our_relations
 
 #: Columns that hold only names of code, processes and operators, or our own text.
 NAMES = re.findall(
@@ -30,7 +31,7 @@ NAMES = re.findall(
 
 
 def statement(name):
-    return (PACKAGE / "sql" / "administer" / f"{name}.sql").read_text()
+    return sources()[f"administer/{name}"].text
 
 
 def test_every_column_is_listed_or_has_no_personal_data(connection):

@@ -25,9 +25,10 @@ from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations import clone, run_schedule
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.options import EnqueueOptions
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
+from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
+from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from django_pgjobs.worker.attempts import context_of
 from django_pgjobs.worker.pools.messages import decode, encode

@@ -31,8 +31,8 @@ from django_pgjobs.models import (
 )
 from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.shards import ask_each, shard_of
-from django_pgjobs.sql import statement
 from django_pgjobs.store.shards.moves import list_prepared
+from django_pgjobs.store.sql import statement
 from django_pgjobs.testing import advance, make_job, run_jobs
 
 from .conftest import ABROAD, down, layout

@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 import psycopg
 
 from django_pgjobs.observability.database.plans import nodes, sources
-from django_pgjobs.sql import statement
 from django_pgjobs.store.maintenance.partitions import create_partition
+from django_pgjobs.store.sql import statement
 
-from .statements import StatementFile
+from .statements import Statement
 
 TENANTS = 200
 
@@ -90,7 +90,7 @@ def partitions(connection: psycopg.Connection) -> list[str]:
     return [name for (name,) in connection.execute(f"{query} WHERE relkind = 'p'")]
 
 
-def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, object]:
+def arguments(connection: psycopg.Connection, file: Statement) -> dict[str, object]:
     """Return likely values of the statement's parameters: batches of a hundred."""
     jobs = "jobs_completed WHERE status = 'dead'" if "redrive" in file.name else "jobs_active"
     if "fence_tokens" in file.placeholders:
@@ -112,7 +112,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "batch_id": 100,
         "worker_id": "worker-1",
         "queue": "default",
-        "limit": SMALLER_LIMITS.get(file.path.stem, 100),
+        "limit": SMALLER_LIMITS.get(file.stem, 100),
         "walked": 50,
         "waiting": 100,
         "blocked": 100,
@@ -130,7 +130,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "grace": timedelta(minutes=5),
         "interval": timedelta(seconds=10),
         "within": timedelta(days=1),
-        "fingerprint": None if file.path.stem == "find_unsuccessful_jobs" else "ab12",
+        "fingerprint": None if file.stem == "find_unsuccessful_jobs" else "ab12",
         "epoch": 1,
         "from_epoch": 1,
         "after_id": 100,
@@ -146,15 +146,15 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "idempotency_key": "key 20",
         "idempotency_keys": [f"key {20 * n}" for n in range(1, 101)],
     }
-    if file.path.stem == "measure_ids":
+    if file.stem == "measure_ids":
         today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
         values |= {"starts_at": today - timedelta(days=1), "ends_at": today}
-    if file.path.stem in {"find_by_key", "find_taken_keys"}:
+    if file.stem in {"find_by_key", "find_taken_keys"}:
         values |= {"tenant_id": 7, "job_name": "tests.noop"}
     return {name: values.get(name) for name in file.placeholders}
 
 
-def custom_plan(connection: psycopg.Connection, file: StatementFile, **given: object) -> dict:
+def custom_plan(connection: psycopg.Connection, file: Statement, **given: object) -> dict:
     """Return the plan for one set of values."""
     cursor = psycopg.ClientCursor(connection)
     values = arguments(connection, file) | given
@@ -162,7 +162,7 @@ def custom_plan(connection: psycopg.Connection, file: StatementFile, **given: ob
     return cursor.fetchone()[0][0]["Plan"]
 
 
-def generic_plan(connection: psycopg.Connection, file: StatementFile) -> dict:
+def generic_plan(connection: psycopg.Connection, file: Statement) -> dict:
     """Return the plan for all values, which a prepared statement ends up with."""
     text, names = file.numbered
     connection.execute("SET plan_cache_mode = force_generic_plan")

@@ -9,8 +9,8 @@ from itertools import groupby, takewhile
 from pathlib import Path
 
 import django_pgjobs
-from django_pgjobs.sql import statement, statement_names
-from django_pgjobs.sql.expansion import expand
+from django_pgjobs.store.sql import sources, statement, statement_names
+from django_pgjobs.store.sql.expansion import expand
 
 PACKAGE = Path(django_pgjobs.__file__).parent
 PLACEHOLDER = re.compile(r"%\((\w+)\)s(?:::(\w+(?:\[\])?))?")
@@ -22,18 +22,22 @@ def is_comment(line: str) -> bool:
 
 
 @dataclass(frozen=True)
-class StatementFile:
-    """One file: its header, its body without comments, and what both say of its parameters."""
+class Statement:
+    """A statement's header, its body without comments, and what both say of its parameters."""
 
-    path: Path
+    name: str
 
-    @cached_property
-    def name(self) -> str:
-        return self.path.relative_to(PACKAGE / "sql").with_suffix("").as_posix()
+    @property
+    def stem(self) -> str:
+        return self.name.partition("/")[2]
+
+    @property
+    def path(self) -> Path:
+        return sources()[self.name].path
 
     @cached_property
     def lines(self) -> list[str]:
-        return self.path.read_text(encoding="utf-8").splitlines()
+        return sources()[self.name].text.split("\n")
 
     @cached_property
     def header(self) -> list[str]:
@@ -89,5 +93,5 @@ class StatementFile:
         return text.replace("%%", "%"), names
 
 
-FILES = [StatementFile(PACKAGE / "sql" / f"{name}.sql") for name in statement_names()]
+FILES = [Statement(name) for name in statement_names()]
 BY_NAME = {file.name: file for file in FILES}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import psycopg
 import pytest
 
-from django_pgjobs.sql import statement
+from django_pgjobs.store.sql import statement
 
 from .statements import BY_NAME, FILES
 
@@ -23,11 +23,11 @@ def test_the_server_gets_a_name_and_no_other_comment():
     file = BY_NAME["claim/claim_jobs"]
 
     assert file.comments
-    assert statement(file.name) == f"/* pgjobs {file.path.stem} */ {file.body}"
+    assert statement(file.name) == f"/* pgjobs {file.stem} */ {file.body}"
 
 
 def test_an_unknown_statement_is_an_error():
-    with pytest.raises(FileNotFoundError):
+    with pytest.raises(KeyError):
         statement("claim/no_such_statement")
 
 

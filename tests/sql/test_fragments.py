@@ -12,15 +12,14 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs.gate_names import PREFIXES
-from django_pgjobs.sql.expansion import expand, fragments, parse_fragments
+from django_pgjobs.store.sql.expansion import expand, fragments, parse_fragments
 from tools.postgres_binaries import find_binaries
 
 from .statements import FILES, PACKAGE, is_comment
 
-SHARED = "\n".join(path.read_text() for path in (PACKAGE / "sql" / "fragments").glob("*.sql"))
+SHARED = "\n".join(path.read_text() for path in (PACKAGE / "store/sql/fragments").glob("*.sql"))
 SOURCES = {
-    file.path.stem: "\n".join(line for line in file.lines if not is_comment(line))
-    for file in FILES
+    file.stem: "\n".join(line for line in file.lines if not is_comment(line)) for file in FILES
 }
 
 

@@ -14,9 +14,9 @@ import psycopg
 import pytest
 
 from django_pgjobs.observability.database.plans import judge_statements, nodes
-from django_pgjobs.sql import statement
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.monitoring.explain import routine_statements
+from django_pgjobs.store.sql import statement
 from tests.fix_database import database
 
 from .plans import (
@@ -41,7 +41,7 @@ PROTOCOL = [
     for file in FILES
     if re.search(r"\b(FROM|UPDATE|INTO|JOIN) jobs_(active|completed)\b", file.body)
     and file.name in routine_statements()
-    and (file.path.parent.name != "observe" or file.path.stem == "count_pending")
+    and (not file.name.startswith("observe/") or file.stem == "count_pending")
 ]
 
 #: Functions of the schema that several statements share.

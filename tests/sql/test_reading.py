@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-from django_pgjobs import sql
+from django_pgjobs.store import sql
 
 PROGRAM = """
 from pathlib import Path
-from django_pgjobs import sql
+from django_pgjobs.store import sql
 
 sql.read_all()
 Path.open = Path.read_text = None
@@ -22,9 +21,7 @@ print(len([sql.statement(name) for name in {names}]))
 
 @pytest.mark.slow
 def test_who_has_read_all_needs_no_file_any_more():
-    folder = Path(sql.__file__).parent
-    names = [f"{file.parent.name}/{file.stem}" for file in folder.glob("*/*.sql")]
-    names = [name for name in names if not name.startswith("fragments/")]
+    names = sql.statement_names()
 
     process = subprocess.run(
         [sys.executable, "-c", PROGRAM.format(names=names)],
@@ -34,3 +31,12 @@ def test_who_has_read_all_needs_no_file_any_more():
     )
 
     assert int(process.stdout) == len(names) > 50
+
+
+def test_two_statements_cannot_have_the_same_name(tmp_path):
+    (tmp_path / "one.sql").write_text("-- a/b: first.\nSELECT 1\n\n\n-- a/c: other.\nSELECT 2\n")
+    assert sql.read_sources(tmp_path)["a/c"].text == "-- a/c: other.\nSELECT 2"
+    (tmp_path / "two.sql").write_text("-- a/b: second.\nSELECT 3\n")
+
+    with pytest.raises(ValueError, match="a/b"):
+        sql.read_sources(tmp_path)

@@ -10,7 +10,7 @@ from django.db import Error, connections
 from django_pgjobs import Breaker, JobContext, Message, Retry, enqueue_batch, operations
 from django_pgjobs.exceptions import InvalidPayload, OperationError, StepError
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.keys import supersede_jobs
+from django_pgjobs.store.replacement import supersede_jobs
 from django_pgjobs.store.steps import insert_message
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop

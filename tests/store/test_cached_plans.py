@@ -7,11 +7,11 @@ from psycopg import errors
 
 from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.sql import statement
-from django_pgjobs.sql.plans import PLANNED, function_name, parameter_types
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.connections import stateless
 from django_pgjobs.store.connections.sessions import SessionOptions, connect
+from django_pgjobs.store.sql import statement
+from django_pgjobs.store.sql.plans import PLANNED, function_name, parameter_types
 from tests import factories
 from tests.store.calls import claim_jobs, complete
 from tools.plans import define_function

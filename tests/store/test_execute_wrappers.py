@@ -20,7 +20,7 @@ from django_pgjobs.monitoring import health
 from django_pgjobs.operations import put_schedule
 from django_pgjobs.store.celery_results import locked_chord
 from django_pgjobs.store.handlers import Recorder, hold_job
-from django_pgjobs.store.monitoring.transactions import read_only
+from django_pgjobs.store.monitoring.server import read_only
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import echo, noop
 

@@ -15,10 +15,10 @@ from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.maintenance.partitions import IdRangeKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import IdRange
-from django_pgjobs.sql.expansion import expand
 from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 from django_pgjobs.store.shards.ids import find_known_ids
+from django_pgjobs.store.sql.expansion import expand
 from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib import reload
 from threading import Barrier, BrokenBarrierError
 
-from django_pgjobs.store.migration_loader import ThreadSafeLoader
+from django_pgjobs.store.migrations import ThreadSafeLoader
 
 
 def test_two_threads_never_reload_a_package_at_once(background, monkeypatch):

@@ -11,7 +11,7 @@ from django.db import connection as django_connection
 from django_pgjobs.definitions.declarations import list_declarations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.declarations import store_declarations
+from django_pgjobs.store.enqueue import store_declarations
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo

@@ -9,11 +9,12 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs, reschedule_jobs
+from django_pgjobs.store.administer import cancel_jobs, reschedule_jobs
 from django_pgjobs.store.breakers import release_held_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.gates.dependencies import hold_dependents
+from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
 from tests.invariants import check_invariants
 

@@ -20,8 +20,8 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import pause
-from django_pgjobs.sql import statement, statement_names
 from django_pgjobs.store.connections.placeholders import numbered
+from django_pgjobs.store.sql import statement, statement_names
 from django_pgjobs.testing import advance, assert_enqueued, make_job, run_jobs
 from django_pgjobs.testing.frozen_clock import on_frozen_clock
 from tests.app.jobs import Broken, echo, echo_async, fail_once, noop, snooze

@@ -21,9 +21,9 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, QueueConfig, TenantConfig
-from django_pgjobs.sql import statement
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.maintenance import epochs
+from django_pgjobs.store.sql import statement
 from django_pgjobs.worker.capacity import SPARE
 from django_pgjobs.worker.claim import bypass, queue_order
 from django_pgjobs.worker.options import connections_needed

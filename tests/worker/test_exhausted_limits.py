@@ -23,7 +23,7 @@ from django_pgjobs.operations import change_limit
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import find_work_left
 from django_pgjobs.store.finish import Ending
-from django_pgjobs.store.gates.exhaustion import exhaust_limits, find_exhausted
+from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Capacity

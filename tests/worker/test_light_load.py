@@ -10,11 +10,11 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.sql import statement
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import execute
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending
+from django_pgjobs.store.sql import statement
 from django_pgjobs.worker import unblocker
 from django_pgjobs.worker.claim import chores, idleness, queue_order
 from django_pgjobs.worker.finish import tally

@@ -12,13 +12,13 @@ from django_pgjobs.conf.releases import release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.monitoring.minutes import (
+from django_pgjobs.store.monitoring.statistics import (
     MinuteCount,
     QueueHistory,
     count_minute,
     read_history,
+    read_statistics,
 )
-from django_pgjobs.store.monitoring.statistics import read_statistics
 from django_pgjobs.worker.attempts import Attempt, context_of
 from django_pgjobs.worker.finish.measurements import Measurements
 from tests import factories

@@ -10,7 +10,8 @@ from django.utils import timezone
 from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.admin.gates.batch_pages import BatchLine
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.gates.dependencies import keep_members, keep_parents
+from django_pgjobs.store.gates.batches import keep_members
+from django_pgjobs.store.gates.dependencies import keep_parents
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from django_pgjobs.store.monitoring.lists import list_batches
 from django_pgjobs.views import progress_shown

@@ -23,7 +23,7 @@ from ...administration.bulk.work import count_ends
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import on_shard
-from ...store.administer import Ends
+from ...store.redrives import Ends
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, id_in

@@ -13,7 +13,7 @@ from django.core.cache.backends.locmem import LocMemCache
 from django.http import HttpRequest
 
 from ...conf import get_connection, get_settings
-from ...store.monitoring.transactions import read_in_time
+from ...store.monitoring.server import read_in_time
 
 T = TypeVar("T")
 

@@ -20,8 +20,8 @@ from ...models.job_names import JobPeriod
 from ...models.steps import is_waiting
 from ...observability.status.problems import COUNT_AT_MOST
 from ...states import JobStatus
+from ...store.monitoring.server import read_now
 from ...store.monitoring.statistics import MERGED_PERIOD, PERIODS_KEPT
-from ...store.monitoring.transactions import read_now
 from ..jobs.lists import Suspension
 
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
@@ -41,7 +41,7 @@ class Span:
     periods: int
 
     def read_start(self) -> datetime:
-        """Return the start of the first period, aligned as in sql/fragments/periods.sql."""
+        """Return the start of the first period, aligned as in store/sql/fragments/periods.sql."""
         now = read_now(get_connection()).astimezone(UTC)
         running = (now - datetime(2020, 1, 1, tzinfo=UTC)) % self.period
         return now - running - (self.periods - 1) * self.period
@@ -55,7 +55,7 @@ class Span:
         return min((time.astimezone(UTC) - since) // self.period, self.periods - 1)
 
 
-#: The period is that of sql/finish/add_statistics.sql.
+#: The period is that of the statement add_statistics.
 DAY: Final = Span(timedelta(minutes=30), 48)
 WEEK: Final = Span(MERGED_PERIOD, PERIODS_KEPT // MERGED_PERIOD)
 

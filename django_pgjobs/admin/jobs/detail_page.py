@@ -34,7 +34,7 @@ from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
-from ...store.monitoring.transactions import read_only
+from ...store.monitoring.server import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.markup import short_class

@@ -18,7 +18,7 @@ from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import JobDependency
 from ...store.gates.chains import Dependency, list_chain
-from ...store.monitoring.transactions import read_only
+from ...store.monitoring.server import read_only
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import admin_url
 from ..common.pagers import Paged, Pager

@@ -19,7 +19,7 @@ from ...administration.access.tenants import tenants_of, within
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
-from ...store.monitoring.transactions import read_only
+from ...store.monitoring.server import read_only
 from ..common.base import is_storable
 
 

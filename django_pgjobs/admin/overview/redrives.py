@@ -17,7 +17,7 @@ from ...models import BulkAct
 from ...observability.status.problems import Problem
 from ...producer.options import aware
 from ...states import JobStatus
-from ...store.monitoring.transactions import read_now
+from ...store.monitoring.server import read_now
 from ..common.links import admin_url
 from ..common.shards import with_shard
 

@@ -21,8 +21,8 @@ from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.status.health import read_queue_states
-from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
+from ...store.monitoring.statistics import QueueHistory
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout

@@ -22,8 +22,8 @@ from ...models import QueueConfig
 from ...observability.durations import local_time
 from ...observability.status.problems import COUNT_AT_MOST, counted
 from ...shards import on_shard
-from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState, read_queues
+from ...store.monitoring.statistics import read_history
 from ..common.base import LinkedAdmin, reason_field
 from ..common.links import url_of_overview
 from ..common.shards import ask_available_shards, shard_down_message

@@ -16,8 +16,8 @@ from ...administration.access.actors import may
 from ...conf import get_connection, get_settings
 from ...models import QueueConfig
 from ...observability.status.problems import COUNT_AT_MOST
-from ...store.monitoring.minutes import QueueHistory, read_history
 from ...store.monitoring.queues import TARGET, QueueState, count_unfinished, read_queues
+from ...store.monitoring.statistics import QueueHistory, read_history
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
 from ..common.lists import ListPage

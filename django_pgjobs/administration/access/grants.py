@@ -11,7 +11,7 @@ from django.utils.translation import gettext as _
 from ...gate_names import DEBOUNCE, GROUP, KEY
 from ...migrations._sql import callable_functions
 from ...store.execute import Executor
-from ...store.grants import (
+from ...store.roles import (
     Privilege,
     list_missing_privileges,
     list_process_roles,

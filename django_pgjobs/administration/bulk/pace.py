@@ -8,7 +8,7 @@ from typing import Final
 
 from ...exceptions import OperationError
 from ...parsing import make_plain
-from ...store.administer import Ends
+from ...store.redrives import Ends
 from ..operations.selection import BATCH
 
 #: A batch catches up on at most this many seconds. Maintenance may have been down for an hour.

@@ -13,7 +13,7 @@ from ...conf import get_connection
 from ...shards import ask_each
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
-from ...store.monitoring.transactions import read_in_time
+from ...store.monitoring.server import read_in_time
 from ..access.actors import Actor
 from ..access.tenants import tenants_of
 from ..filters import (

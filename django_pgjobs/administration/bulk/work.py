@@ -10,7 +10,8 @@ from django.db.models.functions import Now
 
 from ...conf import get_connection
 from ...models import BulkAct
-from ...store.administer import Ends, FoundJobs, count_redrive_outcomes
+from ...store.administer import FoundJobs
+from ...store.redrives import Ends, count_redrive_outcomes
 from ..access.system_actors import SystemActor
 from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
 from ..operations.selection import BATCH

@@ -20,7 +20,8 @@ from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
 from ...job_data import ERASED_RESULT
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...states import EndReason
-from ...store.administer import Cause, erase_attempts, erase_jobs, erase_text
+from ...store.administer import Cause
+from ...store.erasure import erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
 from ...terminal import note_progress
 from ..access.actors import Actor, require

@@ -18,13 +18,14 @@ from ...producer.unblocking import cancel_superseded
 from ...producer.waking import wake_queues
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
-from ...store.administer import cancel_jobs, redrive_jobs
+from ...store.administer import cancel_jobs
 from ...store.connections.pgpool import is_pgpool
 from ...store.execute import JobId
 from ...store.finish import Ending, end_attempts
 from ...store.hung_jobs import cancel_job_queries, end_sessions
 from ...store.keys import find_next_runs
 from ...store.monitoring.jobs import find_locker
+from ...store.redrives import redrive_jobs
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import tenants_of, within

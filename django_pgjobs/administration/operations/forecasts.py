@@ -21,7 +21,6 @@ from ...models.internal import JobDependency
 from ...models.steps import current_waits
 from ...producer.former_names import all_aliases
 from ...states import EXPIRED, JobStatus
-from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
     find_busy_fallbacks,
@@ -29,6 +28,7 @@ from ...store.gates.dependencies import (
     find_dependents,
     find_unmet,
 )
+from ...store.redrives import check_redrives, find_expiring_jobs
 from ..privacy.erased_tasks import outline_of
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves

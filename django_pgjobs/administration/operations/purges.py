@@ -10,7 +10,8 @@ from django.db import transaction
 
 from ...conf import get_connection
 from ...producer.unblocking import cancel_superseded
-from ...store.administer import AffectedJob, purge_jobs
+from ...store.administer import AffectedJob
+from ...store.erasure import purge_jobs
 from ...store.execute import JobId
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs

@@ -17,7 +17,7 @@ from ...parsing import plain
 from ...producer.after_commit import unblock_after_commit
 from ...producer.former_names import all_aliases
 from ...producer.waking import wake_queues
-from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
+from ...store.administer import limit_lock_wait
 from ...store.execute import JobId
 from ...store.gates.admission import assign_positions, delete_positions
 from ...store.gates.dependencies import (
@@ -28,6 +28,7 @@ from ...store.gates.dependencies import (
     hold_jobs,
     lock_fallbacks,
 )
+from ...store.redrives import RedrivenJob, redrive_jobs
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs

@@ -24,7 +24,7 @@ from ...producer.waking import wake_queues
 from ...schedule_policies import Overlap
 from ...shards import on_shard
 from ...store.connections.hidden_values import bound_on_server
-from ...store.declarations import find_declaration
+from ...store.enqueue import find_declaration
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ..access.actors import Actor, name_of, require

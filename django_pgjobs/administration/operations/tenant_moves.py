@@ -29,7 +29,7 @@ from ...models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ...parsing import convert_durations
 from ...shards import on_shard, shard_of_tenant
 from ...store.administer import limit_lock_wait
-from ...store.maintenance.sequences import advance_sequence
+from ...store.maintenance.restores import advance_sequence
 from ...store.pauses import read_job_pauses
 from ...store.shards import moves
 from ...store.shards.ids import find_known_ids

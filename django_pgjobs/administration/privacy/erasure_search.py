@@ -51,7 +51,7 @@ _TASK_KWARGS: Final = "kwargs"
 #: The payload key of an outbox event's data.
 _EVENT_DATA: Final = "data"
 
-#: The key in an erased job's meta for its remaining files. See sql/administer/erase_jobs.sql.
+#: The key in an erased job's meta for its remaining files. See the statement erase_jobs.
 KEPT_FILES: Final = "kept_files"
 
 #: It repeats arguments and keys, among the names of limits and jobs.

@@ -146,7 +146,7 @@ def _read_part(holder: Holder, ids: list[int]) -> Iterator[tuple[int, list[Any] 
     if holder.model is not OutputPiece:
         yield from ((getattr(row, holder.key), _read(holder, row)) for row in rows)
         return
-    # A name can be split between rows. See sql/output/search_output.sql.
+    # A name can be split between rows. See the statement search_output.
     pieces = defaultdict[int, list[str]](list)
     for row in rows.exclude(plain_length=None).order_by("claim", "step", "-in_step", "number"):
         if (values := _read(holder, row)) is None:

@@ -17,7 +17,7 @@ from ...conf import get_shards
 from ...definitions.arguments.files import delete_files, list_files, select_own
 from ...exceptions import OperationError, StorageUnavailable
 from ...models import ActiveJob
-from ...store.administer import list_payload_files
+from ...store.erasure import list_payload_files
 from ...terminal import note_progress
 from ..access.visibility import require_all_rows
 

@@ -11,7 +11,7 @@ from ...definitions.registry import registry
 #: An attribute of a Celery task's handler: a function that returns its ``result_backend``.
 RESULT_BACKEND: Final = "result_backend"
 
-#: See sql/partitions/name_archive.sql.
+#: See the statement name_archive.
 _ARCHIVE: Final = re.compile(r"(jobs_completed|job_attempts)_\w+_archived\d*")
 
 

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any, Final
 
-#: The entry's name in meta. The statements in sql/keys/ use it too.
+#: The entry's name in meta. The statements for unique jobs use it too.
 KEY_ORDER: Final = "key_order"
 
 _MARK: Final = f'"{KEY_ORDER}"'

@@ -46,7 +46,7 @@ _UNDECODABLE: Final = (
 )
 
 
-#: See sql/administer/erase_jobs.sql.
+#: See the statement erase_jobs.
 ERASED: Final = "$erased"
 
 

@@ -20,8 +20,7 @@ from ...producer.former_names import all_aliases
 from ...schedule_policies import Overlap
 from ...store.administer import limit_lock_wait
 from ...store.children import record_needs
-from ...store.declarations import find_declaration
-from ...store.enqueue import wake_workers
+from ...store.enqueue import find_declaration, wake_workers
 from ...store.execute import JobId
 from ...store.schedules import (
     Advance,

@@ -12,13 +12,13 @@ import psycopg
 from ...gate_names import BATCH, JOB, LIMIT
 from ...producer.dependents import watch
 from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
-from ...store.gates.admission import (
+from ...store.gates.dependencies import find_unsettled
+from ...store.gates.unblocking import (
     list_blocked_gates,
     list_limit_values,
     list_vacated_limits,
     take_changes,
 )
-from ...store.gates.dependencies import find_unsettled
 from ..service import Report
 from .gates import report_unblocked
 

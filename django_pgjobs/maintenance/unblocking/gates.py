@@ -15,16 +15,9 @@ from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId
-from ...store.gates.admission import (
-    find_unclaimed,
-    list_blocked_gates,
-    prune_permits,
-    prune_positions,
-    prune_reservations,
-    prune_uses,
-    unblock_stalled,
-)
+from ...store.gates.admission import prune_permits, prune_positions, prune_reservations, prune_uses
 from ...store.gates.dependencies import find_unsettled
+from ...store.gates.unblocking import find_unclaimed, list_blocked_gates, unblock_stalled
 from ...store.keys import prune_keys
 from ..service import Report
 

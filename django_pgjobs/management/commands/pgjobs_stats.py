@@ -12,9 +12,8 @@ from ...observability.database.schema import require_schema
 from ...observability.durations import duration
 from ...observability.scaling import wanted_slots
 from ...observability.status.health import read_queue_states
-from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState
-from ...store.monitoring.statistics import read_statistics
+from ...store.monitoring.statistics import read_history, read_statistics
 from ..output import as_json, write_table
 from ..shard_command import ShardCommand
 

@@ -17,7 +17,7 @@ from ...store.connections.backends import read_pool_sizes
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.connections.stateless import may_listen
 from ...store.maintenance.partitions import list_publications
-from ...store.maintenance.sequences import list_lagging_sequences
+from ...store.maintenance.restores import list_lagging_sequences
 from ...store.maintenance.upkeep import read_clock
 from ...store.monitoring.schema import Drift, find_drift
 from ...store.monitoring.workers import list_unsynced_schedules

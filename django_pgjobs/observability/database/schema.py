@@ -11,7 +11,7 @@ from ...administration.access.visibility import hidden_tables
 from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...migrations._sql import created_names
-from ...store.migration_loader import ThreadSafeLoader
+from ...store.migrations import ThreadSafeLoader
 from ...store.outages import is_unavailable
 from ...store.shards.ids import read_shard_number
 

@@ -28,7 +28,7 @@ from ...store.monitoring.jobs import (
     find_locker,
     list_caps,
 )
-from ...store.monitoring.transactions import read_only
+from ...store.monitoring.server import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
@@ -96,7 +96,7 @@ def take_snapshot(
             connection=connection,
             now=now,
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
-            # The same cutoff as in sql/observe/list_workers.sql and the admin's host list.
+            # The same cutoff as in the statement list_workers and the admin's host list.
             workers=list(
                 JobWorker.objects.filter(heartbeat_at__gte=now - settings.unresponsive_after)
             ),

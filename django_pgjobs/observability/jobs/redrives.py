@@ -14,9 +14,9 @@ from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
 from ...producer.former_names import all_aliases
 from ...states import JobStatus
-from ...store.administer import check_redrives
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet
+from ...store.redrives import check_redrives
 from .steps import find_failed_step, steps_of
 
 

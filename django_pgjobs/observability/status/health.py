@@ -30,9 +30,15 @@ from ...store.monitoring.errors import (
 )
 from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ...store.monitoring.queues import QueueState, read_queues, read_waits
-from ...store.monitoring.server import ClockStall, ServerMode, list_clock_stalls, read_server_mode
+from ...store.monitoring.server import (
+    ClockStall,
+    ServerMode,
+    list_clock_stalls,
+    read_now,
+    read_only,
+    read_server_mode,
+)
 from ...store.monitoring.stuck import BlockedJobs, Failures
-from ...store.monitoring.transactions import read_now, read_only
 from ...store.monitoring.undone import list_expired_jobs
 from ...store.monitoring.workers import (
     UnresponsiveWorker,

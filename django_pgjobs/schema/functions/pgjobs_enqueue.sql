@@ -1,7 +1,7 @@
 -- Public: enqueues a job from SQL, in the caller's transaction.
 --
 -- It returns the job's id, or that of the job that holds the key. It takes the key of an expired job. A
--- workflow's child that it returns is spared by cancel(children=True), as in record_needs.sql. An option that is
+-- workflow's child that it returns is spared by cancel(children=True), as in record_needs. An option that is
 -- null comes from pgjobs_declarations.
 CREATE FUNCTION pgjobs_enqueue(
     job_name         text,
@@ -50,7 +50,7 @@ BEGIN
     END IF;
     LOOP
         IF declared.unique_for IS NOT NULL THEN
-            -- As in take_keys.sql. One snapshot, so that a job that is finishing is seen in one of its tables.
+            -- As in take_keys. One snapshot, so that a job that is finishing is seen in one of its tables.
             SELECT coalesce(
                     (SELECT holder.id FROM @indexed_holder(tenant, job_name, idempotency_key) AS holder),
                     @finished_holder(tenant, job_name, idempotency_key, '-infinity')

@@ -173,7 +173,7 @@ WHERE meta ->> 'celery' IS NOT NULL;
 -- There is a partition for each UTC day; see docs/internals/history.md.
 --
 -- Also: releases up to 0.6 write no `end_reason`, and keep these facts in `error_message`. Only
--- `sql/fragments/legacy.sql` parses them.
+-- `store/sql/fragments/legacy.sql` parses them.
 --
 -- | Text | Meaning |
 -- |---|---|

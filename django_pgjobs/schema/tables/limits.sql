@@ -62,7 +62,7 @@ CREATE INDEX limit_uses_expiry ON limit_uses (expires_at);
 
 -- Permits reserved by jobs with several limits that were unblocked and then refused again.
 --
--- Written by workers; see `sql/gates/reserve_limits.sql`.
+-- Written by workers; see `reserve_limits`.
 CREATE UNLOGGED TABLE pgjobs_reservations (
     job_id       bigint      NOT NULL,
     -- The limit that refused it last.

@@ -63,12 +63,12 @@ def note_polling(alias: str, *, polls: bool) -> None:
 
 
 def read_backend(connection: Executor) -> int:
-    """Return the process id of the server's backend. See sql/observe/read_backend.sql."""
+    """Return the process id of the server's backend."""
     return int(fetch_value(connection, "observe/read_backend", {}))
 
 
 def read_last_query(connection: Executor, pid: int) -> str:
-    """Return the latest statement of a session. See sql/observe/read_last_query.sql."""
+    """Return the latest statement of a session."""
     return str(fetch_value(connection, "observe/read_last_query", {"pid": pid}))
 
 

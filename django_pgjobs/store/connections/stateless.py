@@ -30,7 +30,7 @@ import psycopg
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 
-from ...sql.plans import PREFIX, function_calls
+from ..sql.plans import PREFIX, function_calls
 from .bounded import BoundedConnection
 from .hidden_values import HideErrorDetails, details_hidden
 from .pipelines import Statement, can_pipeline, execute_pipelined
@@ -89,7 +89,7 @@ class StatelessConnection(BoundedConnection):
 
     Attributes:
         settings: of each transaction.
-        calls_functions: whether it uses the cached plans of sql/plans.py.
+        calls_functions: whether it uses the cached plans of store/sql/plans.py.
     """
 
     settings: dict[str, str]

@@ -18,11 +18,11 @@ class Dependency:
 
 
 def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[Dependency]:
-    """Return the dependencies around a job. See sql/dependencies/list_chain.sql."""
+    """Return the dependencies around a job."""
     params = {"job_id": job_id, "limit": limit}
     return fetch_rows(connection, "dependencies/list_chain", params, Dependency)
 
 
 def list_affected(connection: Executor, ids: list[int], *, limit: int) -> list[tuple[int, bool]]:
-    """Return the jobs that wait for these. See sql/dependencies/list_affected.sql."""
+    """Return the jobs that wait for these."""
     return run(connection, "dependencies/list_affected", {"ids": bigints(ids), "limit": limit})

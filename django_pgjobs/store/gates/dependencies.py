@@ -1,10 +1,10 @@
-"""Dependencies between jobs, and batches. See docs/internals/gates.md."""
+"""Dependencies between jobs. See docs/internals/gates.md."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 from operator import attrgetter
 from typing import Any, Final
 
@@ -14,7 +14,6 @@ from ..execute import (
     Executor,
     JobId,
     execute,
-    fetch_row,
     fetch_rows,
     fetch_value,
     fetch_values,
@@ -121,22 +120,6 @@ class BatchProgress:
         return self.unfinished + self.completed + self.dead + self.cancelled
 
 
-@dataclass(frozen=True, slots=True)
-class Membership:
-    """A job added to a batch. ``problem`` is ``unknown``, ``ended``, ``circle`` or None."""
-
-    id: JobId
-    problem: str | None
-
-
-@dataclass(frozen=True, slots=True)
-class Outsiders:
-    """Existing jobs that count toward a batch because they held the keys of its members."""
-
-    batch_id: int
-    job_ids: list[JobId]
-
-
 def gates_of(job_id: JobId, batch_id: int) -> list[str]:
     """Return the gates that may open when a job finishes.
 
@@ -154,7 +137,7 @@ def id_of(gate: str) -> int:
 def add_dependencies(
     connection: Executor, wanted: Iterable[tuple[JobId, Dependency]]
 ) -> list[AddedDependency]:
-    """Block new jobs until their parents finish. See sql/dependencies/add_dependencies.sql."""
+    """Block new jobs until their parents finish."""
     pairs = list(wanted)
     params = {
         "job_ids": [job_id for job_id, _ in pairs],
@@ -166,31 +149,31 @@ def add_dependencies(
 
 
 def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Block redriven jobs that have parents; return gates. See sql/dependencies/hold_jobs.sql."""
+    """Block redriven jobs that have parents; return gates."""
     return fetch_values(connection, "dependencies/hold_jobs", {"ids": bigints(ids)})
 
 
 def hold_dependents(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Make jobs wait for redriven ones; return gates. See sql/dependencies/hold_dependents.sql."""
+    """Make jobs wait for redriven ones; return gates."""
     return fetch_values(connection, "dependencies/hold_dependents", {"ids": bigints(ids)})
 
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
-    """Mark jobs as having dependents; return locked ones. See sql/dependencies/watch_jobs.sql."""
+    """Mark jobs as having dependents; return locked ones."""
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
 def resolve_dependents(
     connection: Executor, gates: Iterable[str], *, is_locked: bool = False
 ) -> list[ResolvedJob]:
-    """Advance jobs whose parents have finished. See sql/dependencies/resolve_dependents.sql."""
+    """Advance jobs whose parents have finished."""
     wanted = sorted(set(gates))
     params = {"gates": wanted, "ids": bigints(map(id_of, wanted)), "is_locked": is_locked}
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
-    """Return the gates that need another check. See sql/dependencies/find_unsettled.sql."""
+    """Return the gates that need another check."""
     params = {"gates": list(gates), "ids": bigints(map(id_of, gates))}
     return fetch_values(connection, "dependencies/find_unsettled", params)
 
@@ -198,31 +181,25 @@ def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
 def lock_descendants(
     connection: Executor, ids: Iterable[JobId], *, limit: int
 ) -> list[Descendant]:
-    """Lock transitive dependents, parents first. See sql/dependencies/lock_descendants.sql."""
+    """Lock transitive dependents, parents first."""
     params = {"ids": bigints(ids), "limit": limit}
     return fetch_rows(connection, "dependencies/lock_descendants", params, Descendant)
 
 
 def begin_cancellations(connection: Executor) -> bool:
-    """Return whether this transaction may cancel dependents of failed jobs.
-
-    See sql/dependencies/begin_cancellations.sql.
-    """
+    """Return whether this transaction may cancel dependents of failed jobs."""
     return bool(fetch_value(connection, "dependencies/begin_cancellations", {}))
 
 
 def hold_cancellations(connection: Executor) -> None:
-    """Keep dependents from being cancelled while others are redriven.
-
-    See sql/dependencies/hold_cancellations.sql.
-    """
+    """Keep dependents from being cancelled while others are redriven."""
     execute(connection, "dependencies/hold_cancellations", {})
 
 
 def find_dependents(
     connection: Executor, ids: Sequence[JobId], *, limit: int, without: Iterable[JobId] = ()
 ) -> list[JobId]:
-    """Return the jobs cancelled because these failed. See sql/dependencies/find_dependents.sql."""
+    """Return the jobs cancelled because these failed."""
     params = {"ids": bigints(ids), "without": bigints(without), "limit": limit}
     return fetch_values(connection, "dependencies/find_dependents", params)
 
@@ -230,99 +207,46 @@ def find_dependents(
 def find_unmet(
     connection: Executor, ids: Iterable[int], *, manual: bool = False
 ) -> dict[JobId, JobId | None]:
-    """Map jobs that can't run to the job that failed. See sql/dependencies/find_unmet.sql."""
+    """Map jobs that can't run to the job that failed."""
     return dict(
         run(connection, "dependencies/find_unmet", {"ids": bigints(ids), "manual": manual})
     )
 
 
 def find_busy_fallbacks(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId]:
-    """Map jobs to a fallback that is under way. See sql/dependencies/find_busy_fallbacks.sql."""
+    """Map jobs to a fallback that is under way."""
     return dict(run(connection, "dependencies/find_busy_fallbacks", {"ids": bigints(ids)}))
 
 
 def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | None) -> set[JobId]:
-    """Return the jobs whose fallbacks can't be held. See sql/dependencies/lock_fallbacks.sql."""
+    """Return the jobs whose fallbacks can't be held."""
     params = {"ids": bigints(ids), "caller": caller}
     return set(fetch_values(connection, "dependencies/lock_fallbacks", params))
 
 
 def find_contended(connection: Executor, ids: Iterable[int]) -> dict[JobId, bool]:
-    """Map missed jobs to whether to await a redrive. See sql/dependencies/find_contended.sql."""
+    """Map missed jobs to whether to await a redrive."""
     return dict(run(connection, "dependencies/find_contended", {"ids": bigints(ids)}))
 
 
 def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
-    """Return the outcomes of a job's parents, oldest first, with their results as JSON text.
-
-    See sql/dependencies/read_parents.sql.
-    """
+    """Return the outcomes of a job's parents, oldest first, with their results as JSON text."""
     parents = fetch_rows(connection, "dependencies/read_parents", {"job_id": job_id}, EndedParent)
     # A job can depend on the same parent both directly and through the parent's batch.
     return sorted({parent.id: parent for parent in parents}.values(), key=attrgetter("id"))
 
 
-def insert_batch(connection: Executor, *, name: str) -> int:
-    """Create a batch; return its id. See sql/dependencies/insert_batch.sql."""
-    return int(fetch_value(connection, "dependencies/insert_batch", {"name": name}))
-
-
-def hold_batch(connection: Executor, batch_id: int) -> None:
-    """Keep a batch open until commit. See sql/dependencies/hold_batch.sql."""
-    execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
-
-
-def join_batch(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[Membership]:
-    """Make new jobs members of a batch. See sql/dependencies/join_batch.sql."""
-    params = {"batch_id": batch_id, "ids": bigints(ids)}
-    return fetch_rows(connection, "dependencies/join_batch", params, Membership)
-
-
-def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:
-    """Return unfinished jobs outside a batch. See sql/dependencies/find_outsiders.sql."""
-    params = {"batch_id": batch_id, "ids": bigints(ids)}
-    return fetch_values(connection, "dependencies/find_outsiders", params)
-
-
-def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) -> None:
-    """Make existing jobs count toward a new batch. See sql/dependencies/keep_outsiders.sql."""
-    execute(connection, "dependencies/keep_outsiders", {"batch_id": batch_id, "ids": bigints(ids)})
-
-
-def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
-    """Return outside jobs that count for batches. See sql/dependencies/read_outsiders.sql."""
-    return fetch_rows(connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, Outsiders)
-
-
-def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
-    """Return the progress of a batch. See sql/dependencies/count_batch.sql."""
-    return fetch_row(connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress)
-
-
 def keep_parents(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Save parents' outcomes before they are dropped. See sql/dependencies/keep_parents.sql."""
+    """Save parents' outcomes before they are dropped."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/keep_parents", params))
-
-
-def keep_members(
-    connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
-) -> None:
-    """Save members' outcomes before they are dropped. See sql/dependencies/keep_members.sql."""
-    execute(connection, "dependencies/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
 
 
 def delete_dependencies(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Delete the dependencies of expired history. See sql/dependencies/delete_dependencies.sql."""
+    """Delete the dependencies of expired history."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/delete_dependencies", params))
-
-
-def prune_batches(connection: Executor, *, retention: timedelta, limit: int) -> int:
-    """Delete old batches that have finished. See sql/dependencies/prune_batches.sql."""
-    params = {"retention": retention, "limit": limit}
-    return len(fetch_values(connection, "dependencies/prune_batches", params))

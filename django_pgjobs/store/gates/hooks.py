@@ -28,7 +28,7 @@ class DeclaredHook:
 
 
 def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
-    """Store the hooks declared in code. See sql/finish/declare_hooks.sql."""
+    """Store the hooks declared in code."""
     ordered = sorted(hooks, key=lambda hook: hook.job_name)
     params = {
         "job_names": [hook.job_name for hook in ordered],
@@ -45,11 +45,11 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
 
 
 def declare_task_hooks(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Give unknown Celery tasks their hook. See sql/administer/declare_task_hooks.sql."""
+    """Give unknown Celery tasks their hook."""
     execute(connection, "administer/declare_task_hooks", {"ids": list(ids)})
 
 
 def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Map the hook jobs of these failed jobs to them. See sql/administer/find_hook_jobs.sql."""
+    """Map the hook jobs of these failed jobs to them."""
     rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})
     return {row[0]: row[1] for row in rows}

@@ -160,30 +160,30 @@ class DatabaseState(ServerState):
 
 
 def inspect_server(connection: Executor) -> dict[str, Any]:
-    """Return facts about the server and its sessions. See sql/maintain/inspect_server.sql."""
+    """Return facts about the server and its sessions."""
     ((facts,),) = run(connection, "maintain/inspect_server", {})
     return dict(json.loads(facts))
 
 
 def inspect_tables(connection: Executor, *, days_ahead: int) -> dict[str, Any]:
-    """Return facts about the job tables. See sql/maintain/inspect_tables.sql."""
+    """Return facts about the job tables."""
     ((facts,),) = run(connection, "maintain/inspect_tables", {"days_ahead": days_ahead})
     return dict(json.loads(facts))
 
 
 def has_tenants(connection: Executor) -> bool:
-    """Return whether the project uses tenants. See sql/observe/has_tenants.sql."""
+    """Return whether the project uses tenants."""
     ((found,),) = run(connection, "observe/has_tenants", {})
     return bool(found)
 
 
 def write_database_state(connection: Executor, facts: dict[str, Any]) -> None:
-    """Store the facts. See sql/maintain/write_database_state.sql."""
+    """Store the facts."""
     execute(connection, "maintain/write_database_state", {"facts": json.dumps(facts)})
 
 
 def read_database_state(connection: Executor) -> DatabaseState | None:
-    """Return the last recorded state. See sql/observe/read_database_state.sql."""
+    """Return the last recorded state."""
     rows = run(connection, "observe/read_database_state", {})
     if not rows:
         return None

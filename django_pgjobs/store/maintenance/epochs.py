@@ -47,85 +47,73 @@ class Floors:
 
 
 def read_epochs(connection: Executor) -> Epochs:
-    """Return the positions of epochs and horizon. See sql/epochs/read_epochs.sql."""
+    """Return the positions of epochs and horizon."""
     return fetch_row(connection, "epochs/read_epochs", {}, Epochs)
 
 
 def move_epoch(connection: Executor) -> int:
-    """Start a new epoch of pending rows and return it. See sql/epochs/move_epoch.sql."""
+    """Start a new epoch of pending rows and return it."""
     return int(fetch_value(connection, "epochs/move_epoch", {}))
 
 
 def move_running_epoch(connection: Executor) -> int:
-    """Start a new epoch of running rows and return it. See sql/epochs/move_running_epoch.sql."""
+    """Start a new epoch of running rows and return it."""
     return int(fetch_value(connection, "epochs/move_running_epoch", {}))
 
 
 def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
-    """Move rows that claims cannot see to the newest epoch. See sql/epochs/restamp_pending.sql."""
+    """Move rows that claims cannot see to the newest epoch."""
     params = {"limit": limit, "from_epoch": from_epoch}
     return fetch_values(connection, "epochs/restamp_pending", params)
 
 
 def restamp_running(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
-    """Move rows of other epochs to the newest. See sql/epochs/restamp_running.sql."""
+    """Move rows of other epochs to the newest."""
     params = {"limit": limit, "from_epoch": from_epoch}
     return fetch_values(connection, "epochs/restamp_running", params)
 
 
 def list_writers(connection: Executor) -> frozenset[str]:
-    """Return transactions that may write into an old epoch. See sql/epochs/list_writers.sql."""
+    """Return transactions that may write into an old epoch."""
     return frozenset(fetch_values(connection, "epochs/list_writers", {}))
 
 
 def list_claims(connection: Executor) -> frozenset[str]:
-    """Return transactions that may claim into an old epoch. See sql/epochs/list_claims.sql."""
+    """Return transactions that may claim into an old epoch."""
     return frozenset(fetch_values(connection, "epochs/list_claims", {}))
 
 
 def raise_epoch_low(connection: Executor, *, epoch: int) -> bool:
-    """Drop the epochs before ``epoch`` if they are empty; return success.
-
-    See sql/epochs/raise_epoch_low.sql.
-    """
+    """Drop the epochs before ``epoch`` if they are empty; return success."""
     return bool(fetch_values(connection, "epochs/raise_epoch_low", {"epoch": epoch}))
 
 
 def raise_running_epoch_low(connection: Executor, *, epoch: int) -> bool:
-    """Drop the epochs of running rows before ``epoch`` if they are empty; return success.
-
-    See sql/epochs/raise_running_epoch_low.sql.
-    """
+    """Drop the epochs of running rows before ``epoch`` if they are empty; return success."""
     return bool(fetch_values(connection, "epochs/raise_running_epoch_low", {"epoch": epoch}))
 
 
 def write_floors(connection: Executor, *, epoch: int) -> Floors:
-    """Keep the epochs before ``epoch``. See sql/epochs/write_floors.sql."""
+    """Keep the epochs before ``epoch``."""
     return fetch_row(connection, "epochs/write_floors", {"epoch": epoch}, Floors)
 
 
 def use_floors(connection: Executor, *, generation: int) -> int:
-    """Switch claims to a generation of floors; return the one that they use.
-
-    See sql/epochs/use_floors.sql.
-    """
+    """Switch claims to a generation of floors; return the one that they use."""
     return int(fetch_value(connection, "epochs/use_floors", {"generation": generation}))
 
 
 def prune_floors(connection: Executor, *, from_generation: int = 0) -> list[int]:
-    """Delete unused floors; return the epochs that are no longer kept.
-
-    See sql/epochs/prune_floors.sql.
-    """
+    """Delete unused floors; return the epochs that are no longer kept."""
     params = {"from_generation": from_generation}
     return fetch_values(connection, "epochs/prune_floors", params)
 
 
 def find_waiting_floor(connection: Executor) -> int:
-    """Return a lower bound of waiting jobs' due times. See sql/epochs/find_waiting_floor.sql."""
+    """Return a lower bound of waiting jobs' due times."""
     return int(fetch_value(connection, "epochs/find_waiting_floor", {}))
 
 
 def set_waiting_floor(connection: Executor, *, floor: int) -> int:
-    """Start the stager's scan at ``floor``. See sql/epochs/set_waiting_floor.sql."""
+    """Start the stager's scan at ``floor``."""
     return int(fetch_value(connection, "epochs/set_waiting_floor", {"floor": floor}))

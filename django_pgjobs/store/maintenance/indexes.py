@@ -35,7 +35,7 @@ def is_leftover(name: str) -> bool:
 def list_unfit_indexes(
     connection: Executor, *, least_bytes: int, entry_bytes: int, longest: timedelta
 ) -> list[UnfitIndex]:
-    """Return invalid and bloated indexes. See sql/maintain/list_unfit_indexes.sql."""
+    """Return invalid and bloated indexes."""
     params = {"least_bytes": least_bytes, "entry_bytes": entry_bytes, "longest": longest}
     return fetch_rows(connection, "maintain/list_unfit_indexes", params, UnfitIndex)
 

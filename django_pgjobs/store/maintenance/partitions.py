@@ -44,37 +44,28 @@ class Partition:
 
 
 def list_partitions(connection: psycopg.Connection[Any], *, table: str) -> list[Partition]:
-    """Return a table's partitions, except DEFAULT. See sql/partitions/list_partitions.sql."""
+    """Return a table's partitions, except DEFAULT."""
     return fetch_rows(connection, "partitions/list_partitions", {"table_name": table}, Partition)
 
 
 def find_schema(connection: psycopg.Connection[Any], *, table: str) -> str:
-    """Return the schema of ``table``: its partitions belong there, whatever the search path.
-
-    See sql/partitions/find_schema.sql.
-    """
+    """Return the schema of ``table``: its partitions belong there, whatever the search path."""
     return str(fetch_value(connection, "partitions/find_schema", {"table_name": table}))
 
 
 def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | None:
-    """Return the name of the DEFAULT partition of ``table``, qualified and quoted, or None.
-
-    See sql/partitions/find_default.sql.
-    """
+    """Return the name of the DEFAULT partition of ``table``, qualified and quoted, or None."""
     names = fetch_values(connection, "partitions/find_default", {"table_name": table})
     return names[0] if names else None
 
 
 def list_publications(connection: Executor) -> list[str]:
-    """Return publications that new partitions break. See sql/observe/list_publications.sql."""
+    """Return publications that new partitions break."""
     return fetch_values(connection, "observe/list_publications", {})
 
 
 def measure_defaults(connection: Executor) -> dict[str, int | None]:
-    """Return the size in bytes of each table's DEFAULT partition; None if it has none.
-
-    See sql/observe/measure_defaults.sql.
-    """
+    """Return the size in bytes of each table's DEFAULT partition; None if it has none."""
     return dict(run(connection, "observe/measure_defaults", {}))
 
 
@@ -235,7 +226,7 @@ def _names(connection: psycopg.Connection[Any], table: str, day: date) -> dict[s
 
 
 def list_exposed(connection: Executor, *, table: str) -> list[str]:
-    """Return the partitions that need protection. See sql/partitions/list_exposed.sql."""
+    """Return the partitions that need protection."""
     return fetch_values(connection, "partitions/list_exposed", {"table_name": table})
 
 
@@ -265,7 +256,7 @@ def drop_partition(
 
 
 def name_archive(connection: Executor, partition: Partition) -> str:
-    """Return an unused name for a detached partition. See sql/partitions/name_archive.sql."""
+    """Return an unused name for a detached partition."""
     params = {"partition_name": partition.name}
     return str(fetch_value(connection, "partitions/name_archive", params))
 

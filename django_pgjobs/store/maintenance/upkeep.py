@@ -42,7 +42,7 @@ def reap_leases(
     silence: timedelta | None = None,
     now: datetime | None = None,
 ) -> list[ReapedAttempt]:
-    """End attempts whose lease has expired. See sql/maintain/reap_leases.sql."""
+    """End attempts whose lease has expired."""
     params = {
         "limit": limit,
         "backoff_base": backoff_base,
@@ -61,49 +61,49 @@ def reap_leases(
 def grant_grace(
     connection: Executor, *, grace: timedelta, now: datetime | None = None
 ) -> list[JobId]:
-    """Extend every running lease to at least ``grace``. See sql/maintain/grant_grace.sql."""
+    """Extend every running lease to at least ``grace``."""
     return fetch_values(connection, "maintain/grant_grace", {"grace": grace, "now": now})
 
 
 def list_expiring_leases(connection: Executor, *, by: datetime) -> list[JobId]:
-    """Return the jobs whose lease ends by then. See sql/maintain/list_expiring_leases.sql."""
+    """Return the jobs whose lease ends by then."""
     return fetch_values(connection, "maintain/list_expiring_leases", {"by": by})
 
 
 def record_reaper_run(connection: Executor, *, at: datetime) -> None:
-    """Store the time of a run. See sql/maintain/record_reaper_run.sql."""
+    """Store the time of a run."""
     execute(connection, "maintain/record_reaper_run", {"at": at})
 
 
 def read_reaper_run(connection: Executor) -> datetime | None:
-    """Return the time of the last run, if known. See sql/maintain/read_reaper_run.sql."""
+    """Return the time of the last run, if known."""
     return next(iter(fetch_values(connection, "maintain/read_reaper_run", {})), None)
 
 
 def read_clock(connection: Executor) -> ServerClock:
-    """Return the server's clock. See sql/maintain/read_clock.sql."""
+    """Return the server's clock."""
     (clock,) = fetch_rows(connection, "maintain/read_clock", {}, ServerClock)
     return clock
 
 
 def expire_jobs(connection: Executor, *, limit: int, now: datetime | None = None) -> list[JobId]:
-    """Cancel jobs not started in time. See sql/maintain/expire_jobs.sql."""
+    """Cancel jobs not started in time."""
     return fetch_values(connection, "maintain/expire_jobs", {"limit": limit, "now": now})
 
 
 def take_leadership(connection: Executor, *, name: str, leader_id: str, term: timedelta) -> bool:
-    """Acquire or renew leadership; return success. See sql/maintain/take_leadership.sql."""
+    """Acquire or renew leadership; return success."""
     params = {"name": name, "leader_id": leader_id, "term": term}
     return bool(fetch_values(connection, "maintain/take_leadership", params))
 
 
 def end_pauses(connection: Executor) -> list[str]:
-    """Resume queues whose pause has expired. See sql/maintain/end_pauses.sql."""
+    """Resume queues whose pause has expired."""
     return fetch_values(connection, "maintain/end_pauses", {})
 
 
 def resign_leadership(connection: Executor, *, name: str, leader_id: str) -> None:
-    """Give up leadership, so that a standby takes over. See sql/maintain/resign_leadership.sql."""
+    """Give up leadership, so that a standby takes over."""
     execute(connection, "maintain/resign_leadership", {"name": name, "leader_id": leader_id})
 
 
@@ -122,10 +122,7 @@ def record_worker(
     memory_bytes: int = 0,
     is_draining: bool = False,
 ) -> bool:
-    """Record that a worker is alive; return whether it should drain.
-
-    See sql/maintain/record_worker.sql.
-    """
+    """Record that a worker is alive; return whether it should drain."""
     params = {
         "worker_id": worker_id,
         "hostname": hostname,
@@ -143,24 +140,24 @@ def record_worker(
 
 
 def mark_stopping(connection: Executor, *, worker_id: WorkerId) -> None:
-    """Record that a worker was told to stop. See sql/maintain/mark_stopping.sql."""
+    """Record that a worker was told to stop."""
     execute(connection, "maintain/mark_stopping", {"worker_id": worker_id})
 
 
 def delete_worker(connection: Executor, *, worker_id: WorkerId) -> None:
-    """Remove a stopping worker from the list. See sql/maintain/delete_worker.sql."""
+    """Remove a stopping worker from the list."""
     execute(connection, "maintain/delete_worker", {"worker_id": worker_id})
 
 
 def delete_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[WorkerId]:
-    """Remove workers without a heartbeat. See sql/maintain/delete_lost_workers.sql."""
+    """Remove workers without a heartbeat."""
     return fetch_values(connection, "maintain/delete_lost_workers", {"lost_after": lost_after})
 
 
 def lock_old_history_of_queue(
     connection: Executor, queue: str, *, retention: timedelta, limit: int
 ) -> list[JobId]:
-    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_queue.sql."""
+    """Lock jobs that are past their retention."""
     params = {"queue": queue, "retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_old_history_of_queue", params)
 
@@ -168,17 +165,17 @@ def lock_old_history_of_queue(
 def lock_old_history_of_job(
     connection: Executor, job_name: str, *, retention: timedelta, limit: int
 ) -> list[JobId]:
-    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_job.sql."""
+    """Lock jobs that are past their retention."""
     params = {"job_name": job_name, "retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_old_history_of_job", params)
 
 
 def lock_expired_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
-    """Lock jobs that are past their retention. See sql/maintain/lock_expired_history.sql."""
+    """Lock jobs that are past their retention."""
     params = {"retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_expired_history", params)
 
 
 def find_maintenance_work(connection: Executor) -> list[tuple[str, bool, str | None]]:
-    """Return what each service may have to do. See sql/maintain/find_maintenance_work.sql."""
+    """Return what each service may have to do."""
     return run(connection, "maintain/find_maintenance_work", {})

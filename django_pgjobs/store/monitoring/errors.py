@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
-from .transactions import read_now
+from .server import read_now
 
 #: Each group's attempts are counted up to this number.
 _COUNT_AT_MOST: Final = 10_000
@@ -106,7 +106,7 @@ def list_dead_jobs(
     limit: int,
     tenants: Collection[int] | None = None,
 ) -> list[DeadJobs]:
-    """Return the recently dead jobs, grouped by error. See sql/observe/list_dead_jobs.sql."""
+    """Return the recently dead jobs, grouped by error."""
     only = None if tenants is None else list(tenants)
     params = {
         "since": read_now(connection) - within,
@@ -120,7 +120,7 @@ def list_dead_jobs(
 def list_refused_jobs(
     connection: Executor, *, fingerprint: str, within: timedelta, most: int, limit: int
 ) -> list[RefusedJobs]:
-    """Return jobs that no worker can run. See sql/observe/list_refused_jobs.sql."""
+    """Return jobs that no worker can run."""
     since = read_now(connection) - within
     params = {"fingerprint": fingerprint, "since": since, "most": most, "limit": limit}
     return fetch_rows(connection, "observe/list_refused_jobs", params, RefusedJobs)
@@ -138,7 +138,7 @@ def read_error_groups(
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
-    """Return the recent errors by fingerprint. See sql/observe/read_error_groups.sql."""
+    """Return the recent errors by fingerprint."""
     now = read_now(connection)
     first_within = first_within and max(within, first_within)
     params = {
@@ -164,7 +164,7 @@ def count_failed_jobs(
     job: str | None = None,
     tenants: Collection[int] | None = None,
 ) -> list[int]:
-    """Return the number of jobs for each fingerprint. See sql/observe/count_failed_jobs.sql."""
+    """Return the number of jobs for each fingerprint."""
     params = {
         "fingerprints": fingerprints,
         "since": read_now(connection) - within,
@@ -176,7 +176,7 @@ def count_failed_jobs(
 
 
 def mute_error(connection: Executor, fingerprint: str, *, muted_by: str, release: str) -> None:
-    """Mute an error group. See sql/administer/mute_error.sql."""
+    """Mute an error group."""
     params = {
         "fingerprint": fingerprint,
         "muted_by": muted_by,
@@ -187,10 +187,10 @@ def mute_error(connection: Executor, fingerprint: str, *, muted_by: str, release
 
 
 def unmute_error(connection: Executor, fingerprint: str) -> bool:
-    """Unmute an error group; return whether it was muted. See sql/administer/unmute_error.sql."""
+    """Unmute an error group; return whether it was muted."""
     return bool(fetch_values(connection, "administer/unmute_error", {"fingerprint": fingerprint}))
 
 
 def list_muted_errors(connection: Executor, *, release: str) -> dict[str, int]:
-    """Return each group's dead jobs when it was muted. See sql/observe/list_muted_errors.sql."""
+    """Return each group's dead jobs when it was muted."""
     return dict(run(connection, "observe/list_muted_errors", {"release": release}))

@@ -7,8 +7,8 @@ from typing import Any
 
 import psycopg
 
-from ...sql import statement, statement_names
 from ..connections.placeholders import PLACEHOLDER
+from ..sql import statement, statement_names
 
 #: Rare or optional statements that may scan a whole table: tenant moves, the count before a bulk
 #: action, deleting whole days of history, the final check of --until-empty, max_backlog, the

@@ -48,29 +48,29 @@ class ExhaustedLimit:
 
 
 def count_held(connection: Executor, *, limit: int) -> list[HeldJobs]:
-    """Return how many jobs each breaker blocks. See sql/observe/count_held.sql."""
+    """Return how many jobs each breaker blocks."""
     return fetch_rows(connection, "observe/count_held", {"limit": limit}, HeldJobs)
 
 
 def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
-    """Return how many jobs wait for each limit. See sql/observe/count_waiting.sql."""
+    """Return how many jobs wait for each limit."""
     return fetch_rows(connection, "observe/count_waiting", {"limit": limit}, HeldJobs)
 
 
 def read_limit_capacity(connection: Executor, gate: str, *, spare: int) -> LimitCapacity | None:
-    """Return the free capacity of a limit. See sql/observe/read_limit_capacity.sql."""
+    """Return the free capacity of a limit."""
     params = {"gate": gate, "spare": spare}
     found = fetch_rows(connection, "observe/read_limit_capacity", params, LimitCapacity)
     return found[0] if found else None
 
 
 def list_exhausted_limits(connection: Executor, *, walked: int) -> list[ExhaustedLimit]:
-    """Return the recently exhausted limits. See sql/observe/list_exhausted_limits.sql."""
+    """Return the recently exhausted limits."""
     params = {"walked": walked}
     return fetch_rows(connection, "observe/list_exhausted_limits", params, ExhaustedLimit)
 
 
 def find_next_of_group(connection: Executor, gate: str) -> JobId | None:
-    """Return the job that is first in a group. See sql/observe/find_next_of_group.sql."""
+    """Return the job that is first in a group."""
     found = fetch_values(connection, "observe/find_next_of_group", {"gate": gate})
     return found[0] if found else None

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from ..connections.placeholders import JOB_COMMENT
 from ..execute import Executor, fetch_rows, fetch_value
-from .transactions import read_now
+from .server import read_now
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,19 +67,19 @@ class RunningQuery:
 
 
 def find_locker(connection: Executor, job_id: int) -> Locker | None:
-    """Return the session that has locked a job's row. See sql/observe/find_locker.sql."""
+    """Return the session that has locked a job's row."""
     found = fetch_rows(connection, "observe/find_locker", {"job_id": job_id}, Locker)
     return found[0] if found else None
 
 
 def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantCap]:
-    """Return the caps of those tenants that have one. See sql/observe/list_caps.sql."""
+    """Return the caps of those tenants that have one."""
     params = {"tenant_ids": sorted(tenant_ids)}
     return fetch_rows(connection, "observe/list_caps", params, TenantCap) if tenant_ids else []
 
 
 def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
-    """Return how many jobs are ahead of a job. See sql/observe/count_ahead.sql."""
+    """Return how many jobs are ahead of a job."""
     params = {"job_id": job_id, "limit": limit}
     return int(fetch_value(connection, "observe/count_ahead", params))
 
@@ -87,7 +87,7 @@ def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
 def count_in_flight(
     connection: Executor, worker_ids: list[str], *, tenant_id: int | None, limit: int
 ) -> list[NameCount]:
-    """Count the jobs of some workers by name. See sql/observe/count_in_flight.sql."""
+    """Count the jobs of some workers by name."""
     params = {"worker_ids": worker_ids, "tenant_id": tenant_id, "limit": limit}
     return fetch_rows(connection, "observe/count_in_flight", params, NameCount)
 
@@ -95,7 +95,7 @@ def count_in_flight(
 def read_usual_times(
     connection: Executor, names: Collection[str], *, most: int, within: timedelta | None
 ) -> dict[str, UsualTime]:
-    """Return how long jobs usually take, by name. See sql/observe/read_usual_times.sql."""
+    """Return how long jobs usually take, by name."""
     if not names:
         return {}
     since = None if within is None else read_now(connection) - within
@@ -110,7 +110,7 @@ def comment_of(job_id: int) -> str:
 
 
 def find_query(connection: Executor, job_id: int) -> RunningQuery | None:
-    """Return the query of a job's handler. See sql/observe/find_query.sql."""
+    """Return the query of a job's handler."""
     params = {"comment": comment_of(job_id)}
     found = fetch_rows(connection, "observe/find_query", params, RunningQuery)
     return found[0] if found else None

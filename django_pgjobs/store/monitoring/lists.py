@@ -12,7 +12,7 @@ from ...gate_names import LIMIT
 from ..execute import Executor, JobId, fetch_rows, fetch_values, run
 from ..history import CLOCK_SKEW
 from .queues import TARGET
-from .transactions import read_now
+from .server import read_now
 
 TENANTS_AT_MOST: Final = 50
 
@@ -227,7 +227,7 @@ class StepRow:
 def list_workers(
     connection: Executor, *, unresponsive_after: timedelta, limit: int, skipped: int = 0
 ) -> list[WorkerRow]:
-    """Return the workers, unresponsive ones first. See sql/observe/list_workers.sql."""
+    """Return the workers, unresponsive ones first."""
     params = {"unresponsive_after": unresponsive_after, "limit": limit, "skipped": skipped}
     return fetch_rows(connection, "observe/list_workers", params, WorkerRow)
 
@@ -240,7 +240,7 @@ def list_tenants(
     skipped: int = 0,
     with_blocked: bool = False,
 ) -> list[TenantRow]:
-    """Return the tenants with jobs, longest waiting first. See sql/observe/list_tenants.sql.
+    """Return the tenants with jobs, longest waiting first.
 
     Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
     times come from each tenant's latest jobs in the history.
@@ -263,13 +263,13 @@ def list_tenants(
 
 
 def list_past_tenants(connection: Executor, *, after: int, limit: int) -> list[int]:
-    """Return the tenants that have finished jobs. See sql/observe/list_past_tenants.sql."""
+    """Return the tenants that have finished jobs."""
     params = {"after_tenant": after, "limit": limit}
     return fetch_values(connection, "observe/list_past_tenants", params)
 
 
 def list_runs(connection: Executor, schedule_ids: Sequence[int], *, limit: int) -> list[RunRow]:
-    """Return the latest runs of schedules. See sql/observe/list_runs.sql."""
+    """Return the latest runs of schedules."""
     params = {"schedule_ids": list(schedule_ids), "limit": limit}
     return fetch_rows(connection, "observe/list_runs", params, RunRow)
 
@@ -283,7 +283,7 @@ def list_limits(
     limit: int,
     skipped: int,
 ) -> list[LimitRow]:
-    """Return the limits by key, the busiest first. See sql/observe/list_limits.sql.
+    """Return the limits by key, the busiest first.
 
     Each of ``ranges`` has the first ``NAME/KEY`` to include, and the first to leave out.
     """
@@ -299,14 +299,14 @@ def list_limits(
 
 
 def list_outcomes(connection: Executor, names: Sequence[str]) -> list[BreakerHour]:
-    """Return each breaker's outcomes in the last hour. See sql/observe/list_outcomes.sql."""
+    """Return each breaker's outcomes in the last hour."""
     return fetch_rows(connection, "observe/list_outcomes", {"names": list(names)}, BreakerHour)
 
 
 def find_open_batches(
     connection: Executor, *, before: int, walked: int, limit: int
 ) -> dict[int, datetime | None]:
-    """Return when each unfinished batch was created. See sql/observe/find_open_batches.sql."""
+    """Return when each unfinished batch was created."""
     params = {"before": before, "walked": walked, "limit": limit}
     return dict(run(connection, "observe/find_open_batches", params))
 
@@ -314,7 +314,7 @@ def find_open_batches(
 def list_batches(
     connection: Executor, made: Mapping[int, datetime], *, counted: int
 ) -> list[BatchRow]:
-    """Return the progress of batches, given creation times. See sql/observe/list_batches.sql."""
+    """Return the progress of batches, given creation times."""
     if not made:
         return []
     params = {"ids": list(made), "counted": counted, "since": min(made.values()) - CLOCK_SKEW}
@@ -324,6 +324,6 @@ def list_batches(
 def list_steps(
     connection: Executor, batch_id: int, *, made_at: datetime, counted: int
 ) -> list[StepRow]:
-    """Return the jobs of a batch by name. See sql/observe/list_steps.sql."""
+    """Return the jobs of a batch by name."""
     params = {"batch_id": batch_id, "counted": counted, "since": made_at - CLOCK_SKEW}
     return fetch_rows(connection, "observe/list_steps", params, StepRow)

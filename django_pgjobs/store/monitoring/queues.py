@@ -65,14 +65,14 @@ class UnfinishedJobs:
 
 
 def count_pending(connection: Executor, *, limit: int) -> int:
-    """Return the number of pending jobs, at most ``limit``. See sql/observe/count_pending.sql."""
+    """Return the number of pending jobs, at most ``limit``."""
     return int(fetch_value(connection, "observe/count_pending", {"limit": limit}))
 
 
 def read_queues(
     connection: Executor, *, limit: int, unresponsive_after: timedelta, queue: str | None = None
 ) -> list[QueueState]:
-    """Return the state of each queue. See sql/observe/read_queues.sql."""
+    """Return the state of each queue."""
     params = {
         "limit": limit,
         "unresponsive_after": unresponsive_after,
@@ -89,14 +89,14 @@ def read_waits(
     queue: str | None = None,
     tenants: Collection[int] | None = None,
 ) -> list[QueueWait]:
-    """Return the wait time of each queue. See sql/observe/read_waits.sql."""
+    """Return the wait time of each queue."""
     asked = None if tenants is None else list(tenants)
     params = {"walked": walked, "only": queue, "tenants": asked}
     return fetch_rows(connection, "observe/read_waits", params, QueueWait)
 
 
 def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> list[UnfinishedJobs]:
-    """Return how many jobs are waiting or blocked. See sql/observe/count_unfinished.sql."""
+    """Return how many jobs are waiting or blocked."""
     params = {"waiting": waiting, "blocked": blocked}
     return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)
 
@@ -119,7 +119,7 @@ class PendingJobs:
 
 
 def read_pending(connection: Executor, queue: str, *, most: int) -> list[PendingJobs]:
-    """Return the pending jobs of a queue by name. See sql/observe/read_pending.sql."""
+    """Return the pending jobs of a queue by name."""
     return fetch_rows(
         connection, "observe/read_pending", {"queue": queue, "most": most}, PendingJobs
     )

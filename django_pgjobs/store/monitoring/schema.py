@@ -56,7 +56,7 @@ def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
 
 
 def read_schema(connection: psycopg.Connection[Any], schema: str) -> list[SchemaObject]:
-    """Return the objects in a schema. See sql/observe/read_schema.sql."""
+    """Return the objects in a schema."""
     _set_search_path(connection, schema)
     return fetch_rows(connection, "observe/read_schema", {"schema": schema}, SchemaObject)
 

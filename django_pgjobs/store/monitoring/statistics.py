@@ -1,15 +1,15 @@
-"""Cumulative histograms and counters of jobs, summed over all workers."""
+"""Statistics of jobs, summed over all workers: histograms, counters and counts per minute."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from math import inf
-from typing import Final
+from typing import Any, Final
 
 from ...conf import get_settings
-from ..execute import Executor, execute, fetch_rows, fetch_values
+from ..execute import Executor, execute, fetch_rows, fetch_values, run
 
 #: Upper bounds of the buckets of every histogram, in seconds. Five minutes is the usual target.
 BOUNDS: Final = (
@@ -29,6 +29,13 @@ WAIT: Final = "wait"
 CLAIM: Final = "claim"
 DEAD: Final = "dead"
 LOST: Final = "lost"
+
+
+#: A rate is averaged over this many complete minutes.
+_RATE_OVER: Final = 5
+
+#: The value of each series of a QueueHistory in a minute that has no row.
+_NOTHING: Final = (0, 0, 0, 0, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +60,7 @@ class Statistic:
 def add_statistics(
     connection: Executor, statistics: Sequence[Statistic], *, release: str = ""
 ) -> None:
-    """Append what a process has measured. See sql/finish/add_statistics.sql.
+    """Append what a process has measured.
 
     ``release`` defaults to the one that the project names.
     """
@@ -70,25 +77,115 @@ def add_statistics(
 
 
 def read_statistics(connection: Executor) -> list[Statistic]:
-    """Return the totals over all processes. See sql/observe/read_statistics.sql."""
+    """Return the totals over all processes."""
     return fetch_rows(connection, "observe/read_statistics", {}, Statistic)
 
 
 def merge_statistics(connection: Executor, *, limit: int) -> int:
-    """Merge rows that belong to the same bucket; return the number of merged rows.
-
-    See sql/maintain/merge_statistics.sql.
-    """
+    """Merge rows that belong to the same bucket; return the number of merged rows."""
     return len(fetch_values(connection, "maintain/merge_statistics", {"limit": limit}))
 
 
 def merge_job_periods(connection: Executor, *, after: timedelta, limit: int) -> int:
-    """Merge old counts of job names; return how many. See sql/job_names/merge_job_periods.sql."""
+    """Merge old counts of job names; return how many."""
     params = {"after": after, "length": MERGED_PERIOD, "limit": limit}
     return len(fetch_values(connection, "job_names/merge_job_periods", params))
 
 
 def prune_job_periods(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete old counts of job names; return how many. See sql/job_names/prune_job_periods.sql."""
+    """Delete old counts of job names; return how many."""
     params = {"kept": kept, "limit": limit}
     return len(fetch_values(connection, "job_names/prune_job_periods", params))
+
+
+# Time series: counts for each queue and minute, for charts and rates.
+
+
+@dataclass(frozen=True, slots=True)
+class MinuteCount:
+    """The counts of one queue in one minute.
+
+    Attributes:
+        completed: attempts that succeeded.
+        failed: attempts that failed and will be retried.
+        dead: attempts that failed permanently.
+        started: jobs whose first attempt started.
+    """
+
+    queue_name: str
+    completed: int = 0
+    failed: int = 0
+    dead: int = 0
+    started: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class QueueHistory:
+    """A queue's ``MinuteCount`` values for each minute of the last hour, oldest first.
+
+    ``pending`` is the number of pending jobs, or None for a minute in which it was not recorded.
+    """
+
+    queue_name: str
+    completed: list[int]
+    failed: list[int]
+    dead: list[int]
+    started: list[int]
+    pending: list[int | None]
+
+    @property
+    def completed_per_minute(self) -> float:
+        """The average number of jobs completed per minute, over the last complete minutes."""
+        return sum(self.completed[-_RATE_OVER - 1 : -1]) / _RATE_OVER
+
+    @property
+    def arrived_per_minute(self) -> float | None:
+        """The average number of jobs that became pending per minute; None if unknown.
+
+        It is the jobs that started plus the growth of the backlog, so producers need not count.
+        """
+        before, after = self.pending[-_RATE_OVER - 2], self.pending[-2]
+        if before is None or after is None:
+            return None
+        started = sum(self.started[-_RATE_OVER - 1 : -1])
+        return max(0, started + after - before) / _RATE_OVER
+
+
+def count_minute(connection: Executor, counts: Sequence[MinuteCount]) -> None:
+    """Add counts, sorted by queue, to the current minute."""
+    params = {
+        "queues": [count.queue_name for count in counts],
+        "completed": [count.completed for count in counts],
+        "failed": [count.failed for count in counts],
+        "dead": [count.dead for count in counts],
+        "started": [count.started for count in counts],
+    }
+    execute(connection, "finish/count_minute", params)
+
+
+def record_pending(connection: Executor, pending: Mapping[str, int | None]) -> None:
+    """Record the number of pending jobs in each queue."""
+    queues = sorted(pending)
+    params = {"queues": queues, "pending": [pending[queue] for queue in queues]}
+    execute(connection, "maintain/record_pending", params)
+
+
+def read_history(connection: Executor) -> list[QueueHistory]:
+    """Return the last hour of each queue."""
+    return [
+        QueueHistory(
+            queue, *(_spread(minutes, *pair) for pair in zip(columns, _NOTHING, strict=True))
+        )
+        for queue, minutes, *columns in run(connection, "observe/read_history", {})
+    ]
+
+
+def _spread(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> list[Any]:
+    """Return a value for each minute of the hour."""
+    known = dict(zip(minutes, values, strict=True))
+    return [known.get(minute, missing) for minute in range(60)]
+
+
+def prune_minutes(connection: Executor, *, kept: timedelta, limit: int) -> int:
+    """Remove old counts; return how many."""
+    return len(fetch_values(connection, "maintain/prune_minutes", {"kept": kept, "limit": limit}))

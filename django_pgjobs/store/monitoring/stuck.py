@@ -149,26 +149,26 @@ class ScheduledName:
 def list_blocked_jobs(
     connection: Executor, *, gates_each: int, most: int, tenants: Collection[int] | None = None
 ) -> list[BlockedJobs]:
-    """Return the blocked jobs that are due. See sql/observe/list_blocked_jobs.sql."""
+    """Return the blocked jobs that are due."""
     only = None if tenants is None else list(tenants)
     params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": only}
     return fetch_rows(connection, "observe/list_blocked_jobs", params, BlockedJobs)
 
 
 def list_blockers(connection: Executor, gates: Collection[str], *, most: int) -> list[Blocker]:
-    """Return the jobs that keep gates closed. See sql/observe/list_blockers.sql."""
+    """Return the jobs that keep gates closed."""
     params = {"gates": sorted(gates), "most": most, "target": TARGET}
     return fetch_rows(connection, "observe/list_blockers", params, Blocker) if gates else []
 
 
 def list_limit_rules(connection: Executor, names: Collection[str]) -> list[LimitRule]:
-    """Return what limits allow. See sql/observe/list_limit_rules.sql."""
+    """Return what limits allow."""
     params = {"names": sorted(names)}
     return fetch_rows(connection, "observe/list_limit_rules", params, LimitRule) if names else []
 
 
 def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
-    """Return the running jobs that may be hung. See sql/observe/list_long_runs.sql."""
+    """Return the running jobs that may be hung."""
     params = {"target": TARGET, "limit": limit}
     return fetch_rows(connection, "observe/list_long_runs", params, LongRun)
 
@@ -182,7 +182,7 @@ def list_failures(
     limit: int,
     tenants: Collection[int] | None,
 ) -> list[Failures]:
-    """Return the recent failures by error and job name. See sql/observe/list_failures.sql."""
+    """Return the recent failures by error and job name."""
     params = {
         "since": since,
         "most": most,
@@ -195,7 +195,7 @@ def list_failures(
 
 
 def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) -> list[QuietBatch]:
-    """Return the batches that may be stalled. See sql/observe/list_quiet_batches.sql."""
+    """Return the batches that may be stalled."""
     params = {"since": since, "walked": walked, "target": TARGET}
     return fetch_rows(connection, "observe/list_quiet_batches", params, QuietBatch)
 
@@ -203,11 +203,11 @@ def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) ->
 def list_skipped_schedules(
     connection: Executor, *, skips: int, limit: int
 ) -> list[SkippedSchedule]:
-    """Return the schedules that keep being skipped. See sql/observe/list_skipped_schedules.sql."""
+    """Return the schedules that keep being skipped."""
     params = {"skips": skips, "target": TARGET, "limit": limit}
     return fetch_rows(connection, "observe/list_skipped_schedules", params, SkippedSchedule)
 
 
 def list_scheduled_names(connection: Executor, *, limit: int) -> list[ScheduledName]:
-    """Return the job names of active schedules. See sql/observe/list_scheduled_names.sql."""
+    """Return the job names of active schedules."""
     return fetch_rows(connection, "observe/list_scheduled_names", {"limit": limit}, ScheduledName)

@@ -91,7 +91,7 @@ class UnreadMessage:
 def list_expired_jobs(
     connection: Executor, *, since: datetime, most: int, tenants: Collection[int] | None = None
 ) -> list[ExpiredJobs]:
-    """Return the jobs that expired recently. See sql/observe/list_expired_jobs.sql."""
+    """Return the jobs that expired recently."""
     params = {"since": since, "most": most, "tenants": None if tenants is None else list(tenants)}
     return fetch_rows(connection, "observe/list_expired_jobs", params, ExpiredJobs)
 
@@ -99,7 +99,7 @@ def list_expired_jobs(
 def list_cancelled_dependents(
     connection: Executor, *, since: datetime, most: int
 ) -> list[CancelledDependents]:
-    """Return the dependents of failed jobs. See sql/observe/list_cancelled_dependents.sql."""
+    """Return the dependents of failed jobs."""
     params = {"since": since, "most": most}
     return fetch_rows(connection, "observe/list_cancelled_dependents", params, CancelledDependents)
 
@@ -107,13 +107,13 @@ def list_cancelled_dependents(
 def list_failed_parents(
     connection: Executor, ids: Collection[int], *, since: datetime, most: int
 ) -> list[FailedParent]:
-    """Return why jobs and batches have failed. See sql/observe/list_failed_parents.sql."""
+    """Return why jobs and batches have failed."""
     params = {"ids": sorted(ids), "since": since, "most": most}
     return fetch_rows(connection, "observe/list_failed_parents", params, FailedParent)
 
 
 def find_earliest_start(connection: Executor, *, snoozes: int, walked: int) -> datetime | None:
-    """Return since when jobs may have been snoozing. See sql/observe/find_earliest_start.sql."""
+    """Return since when jobs may have been snoozing."""
     params = {"snoozes": snoozes, "walked": walked}
     started: datetime | None = fetch_value(connection, "observe/find_earliest_start", params)
     return started
@@ -122,7 +122,7 @@ def find_earliest_start(connection: Executor, *, snoozes: int, walked: int) -> d
 def list_snoozing_jobs(
     connection: Executor, *, snoozes: int, walked: int, since: datetime
 ) -> list[SnoozingJobs]:
-    """Return the jobs that keep snoozing. See sql/observe/list_snoozing_jobs.sql."""
+    """Return the jobs that keep snoozing."""
     params = {"snoozes": snoozes, "walked": walked, "since": since, "target": TARGET}
     params["started"] = find_earliest_start(connection, snoozes=snoozes, walked=walked)
     if params["started"] is None:
@@ -133,18 +133,18 @@ def list_snoozing_jobs(
 def list_interrupted_jobs(
     connection: Executor, *, times: int, walked: int
 ) -> list[InterruptedJobs]:
-    """Return the jobs that keep being requeued. See sql/observe/list_interrupted_jobs.sql."""
+    """Return the jobs that keep being requeued."""
     params = {"times": times, "walked": walked}
     return fetch_rows(connection, "observe/list_interrupted_jobs", params, InterruptedJobs)
 
 
 def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
-    """Return the waits that may be in a deadlock. See sql/observe/list_long_waits.sql."""
+    """Return the waits that may be in a deadlock."""
     params = {"walked": walked, "target": TARGET}
     return fetch_rows(connection, "observe/list_long_waits", params, LongWait)
 
 
 def list_unread_messages(connection: Executor, *, walked: int, limit: int) -> list[UnreadMessage]:
-    """Return the messages that may be misnamed. See sql/observe/list_unread_messages.sql."""
+    """Return the messages that may be misnamed."""
     params = {"walked": walked, "limit": limit, "target": TARGET}
     return fetch_rows(connection, "observe/list_unread_messages", params, UnreadMessage)

@@ -68,7 +68,7 @@ class UnsyncedSchedules:
 def record_unsynced_schedules(
     connection: Executor, names: list[str], *, worker_id: WorkerId, owner: str
 ) -> None:
-    """Store a worker's comparison. See sql/observe/record_unsynced_schedules.sql."""
+    """Store a worker's comparison."""
     params = {"worker_id": worker_id, "owner": owner, "names": names}
     execute(connection, "observe/record_unsynced_schedules", params)
 
@@ -76,7 +76,7 @@ def record_unsynced_schedules(
 def list_unsynced_schedules(
     connection: Executor, *, lost_after: timedelta
 ) -> list[UnsyncedSchedules]:
-    """Return differences that outlast a deploy. See sql/observe/list_unsynced_schedules.sql."""
+    """Return differences that outlast a deploy."""
     params = {"lost_after": lost_after, "longer_than": LONGEST_DEPLOY}
     return fetch_rows(connection, "observe/list_unsynced_schedules", params, UnsyncedSchedules)
 
@@ -84,12 +84,12 @@ def list_unsynced_schedules(
 def list_unresponsive_workers(
     connection: Executor, *, unresponsive_after: timedelta, limit: int
 ) -> list[UnresponsiveWorker]:
-    """Return the workers that may be dead. See sql/observe/list_unresponsive_workers.sql."""
+    """Return the workers that may be dead."""
     params = {"unresponsive_after": unresponsive_after, "limit": limit}
     return fetch_rows(connection, "observe/list_unresponsive_workers", params, UnresponsiveWorker)
 
 
 def read_vitals(connection: Executor, *, lost_after: timedelta) -> Vitals:
-    """Return the vital signs of the deployment. See sql/observe/read_vitals.sql."""
+    """Return the vital signs of the deployment."""
     params = {"lost_after": lost_after, "most": OVERDUE_AT_MOST}
     return fetch_row(connection, "observe/read_vitals", params, Vitals)

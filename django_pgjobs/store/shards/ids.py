@@ -8,7 +8,7 @@ from typing import Final
 
 from ...conf import MAX_SHARDS
 from ..execute import Executor, fetch_values, open_transaction, run
-from ..maintenance.sequences import advance_sequence
+from ..maintenance.restores import advance_sequence
 
 #: Shards issue ids from here up, far above any that a project issued before it was sharded.
 FIRST_ID: Final = 10**12
@@ -26,19 +26,19 @@ _FENCES: Final = 2**40
 
 
 def find_known_ids(connection: Executor, ids: Sequence[int]) -> list[int]:
-    """Return the job and batch ids found on this shard. See sql/observe/find_known_ids.sql."""
+    """Return the job and batch ids found on this shard."""
     possible = [one for one in ids if 0 < one < 2**63]
     return fetch_values(connection, "observe/find_known_ids", {"ids": possible})
 
 
 def read_shard_number(connection: Executor) -> int | None:
-    """Return this shard's number, if it has one. See sql/observe/read_shard_number.sql."""
+    """Return this shard's number, if it has one."""
     numbers = fetch_values(connection, "observe/read_shard_number", {"step": MAX_SHARDS})
     return numbers[0] if numbers else None
 
 
 def list_held_tenants(connection: Executor) -> dict[int, timedelta]:
-    """Return how long each moving tenant has been held. See sql/observe/list_held_tenants.sql."""
+    """Return how long each moving tenant has been held."""
     return dict(run(connection, "observe/list_held_tenants", {}))
 
 

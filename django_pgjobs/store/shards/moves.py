@@ -53,22 +53,22 @@ class RelatedRows:
 
 
 def hold_tenant(connection: Executor, tenant_id: int) -> None:
-    """Prevent a tenant's jobs from starting. See sql/move/hold_tenant.sql."""
+    """Prevent a tenant's jobs from starting."""
     execute(connection, "move/hold_tenant", {"tenant_id": tenant_id})
 
 
 def release_tenant(connection: Executor, tenant_id: int) -> bool:
-    """End a hold; return False if there was none. See sql/move/release_tenant.sql."""
+    """End a hold; return False if there was none."""
     return bool(fetch_values(connection, "move/release_tenant", {"tenant_id": tenant_id}))
 
 
 def list_claimers(connection: Executor) -> set[str]:
-    """Return the transactions that may claim or send. See sql/move/list_claimers.sql."""
+    """Return the transactions that may claim or send."""
     return set(fetch_values(connection, "move/list_claimers", {}))
 
 
 def lock_jobs_of_tenant(connection: Executor, tenant_id: int, pinned: list[str]) -> list[int]:
-    """Return the jobs that should move. See sql/move/lock_jobs_of_tenant.sql."""
+    """Return the jobs that should move."""
     params = {"tenant_id": tenant_id, "pinned": pinned}
     return fetch_values(connection, "move/lock_jobs_of_tenant", params)
 
@@ -76,36 +76,36 @@ def lock_jobs_of_tenant(connection: Executor, tenant_id: int, pinned: list[str])
 def list_links(
     connection: Executor, ids: Sequence[int], tenant_id: int, pinned: list[str]
 ) -> list[Link]:
-    """Return what the given jobs and batches are linked to. See sql/move/list_links.sql."""
+    """Return what the given jobs and batches are linked to."""
     params = {"ids": list(ids), "tenant_id": tenant_id, "pinned": pinned}
     return fetch_rows(connection, "move/list_links", params, Link)
 
 
 def take_jobs(connection: Executor, ids: Sequence[int]) -> JobRows:
-    """Delete jobs and return their rows. See sql/move/take_jobs.sql."""
+    """Delete jobs and return their rows."""
     return fetch_rows(connection, "move/take_jobs", {"ids": list(ids)}, JobRows)[0]
 
 
 def put_jobs(connection: Executor, rows: JobRows) -> list[int]:
-    """Write jobs; return those whose key is taken. See sql/move/put_jobs.sql."""
+    """Write jobs; return those whose key is taken."""
     return fetch_values(connection, "move/put_jobs", asdict(rows))
 
 
 def take_related_rows(
     connection: Executor, tenant_id: int, ids: Sequence[int], schedule_ids: list[int]
 ) -> RelatedRows:
-    """Delete the other rows of a tenant and return them. See sql/move/take_related_rows.sql."""
+    """Delete the other rows of a tenant and return them."""
     params = {"tenant_id": tenant_id, "ids": list(ids), "schedule_ids": schedule_ids}
     return fetch_rows(connection, "move/take_related_rows", params, RelatedRows)[0]
 
 
 def put_related_rows(connection: Executor, rows: RelatedRows) -> None:
-    """Write the other rows of a tenant. See sql/move/put_related_rows.sql."""
+    """Write the other rows of a tenant."""
     execute(connection, "move/put_related_rows", asdict(rows))
 
 
 def list_prepared(connection: Executor, prefix: str) -> list[str]:
-    """Return the names of prepared transactions. See sql/move/list_prepared.sql."""
+    """Return the names of prepared transactions."""
     return fetch_values(connection, "move/list_prepared", {"prefix": prefix})
 
 

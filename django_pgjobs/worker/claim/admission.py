@@ -30,7 +30,7 @@ from ...producer.unblocking import cancel_late_children
 from ...store.breakers import check_breakers
 from ...store.children import check_children
 from ...store.claim import ClaimedJob
-from ...store.declarations import store_declarations
+from ...store.enqueue import store_declarations
 from ...store.execute import JobId, WorkerId
 from ...store.expiry import expire_retries, find_late_retries
 from ...store.gates.admission import (

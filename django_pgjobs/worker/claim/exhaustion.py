@@ -10,7 +10,7 @@ from typing import Final
 from ...definitions.pools import PROCESSES
 from ...gate_names import LIMIT
 from ...store.execute import Executor
-from ...store.gates.exhaustion import find_exhausted
+from ...store.gates.admission import find_exhausted
 from ..attempts import Attempt, AttemptsInFlight
 from ..capacity import Capacity
 

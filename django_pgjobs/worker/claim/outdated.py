@@ -11,8 +11,9 @@ from ...gate_names import SUPERSEDED
 from ...store.claim import ClaimedJob
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import JobId
-from ...store.gates.admission import record_changes
-from ...store.keys import Outdated, find_superseded, lock_outdated, replace_jobs
+from ...store.gates.unblocking import record_changes
+from ...store.keys import Outdated, lock_outdated
+from ...store.replacement import find_superseded, replace_jobs
 
 
 def refuse_superseded(connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:

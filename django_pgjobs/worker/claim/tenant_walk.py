@@ -1,7 +1,7 @@
 """Fair queuing: claim jobs tenant by tenant, with each claim continuing where the last stopped.
 
 A queue's tenants form a ring, ordered by ID. One claim *walks* a bounded part of the ring, and a
-*round* is as many walks as it takes to pass every tenant. sql/claim/claim_jobs.sql computes the
+*round* is as many walks as it takes to pass every tenant. store/claim_jobs.sql computes the
 shares but is stateless, so this module keeps the position and the rounding offset between claims.
 See docs/internals/claiming.md.
 """

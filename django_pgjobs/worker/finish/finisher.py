@@ -35,8 +35,8 @@ from ...store.finish import (
     end_attempts,
     find_row_locked_jobs,
 )
+from ...store.gates.admission import exhaust_limits
 from ...store.gates.dependencies import gates_of
-from ...store.gates.exhaustion import exhaust_limits
 from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight

@@ -17,15 +17,16 @@ import psycopg
 from ...conf.releases import release_or_checksum
 from ...states import JobStatus, Outcome
 from ...store.claim import ClaimedJob
-from ...store.monitoring.minutes import MinuteCount, count_minute
 from ...store.monitoring.statistics import (
     BOUNDS,
     CLAIM,
     DEAD,
     LOST,
     WAIT,
+    MinuteCount,
     Statistic,
     add_statistics,
+    count_minute,
 )
 from ..attempts import Attempt
 

@@ -1,4 +1,4 @@
-"""Record the start of jobs that run at most once. See sql/fragments/starts.sql."""
+"""Record the start of jobs that run at most once. See store/sql/fragments/starts.sql."""
 
 from __future__ import annotations
 

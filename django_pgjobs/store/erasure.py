@@ -1,0 +1,52 @@
+"""Purge finished jobs, and erase their data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from .administer import AffectedJob
+from .connections.arrays import bigints
+from .execute import (
+    Executor,
+    JobId,
+    fetch_row,
+    fetch_rows,
+    fetch_value,
+)
+from .history import read_lifetimes
+
+
+@dataclass(frozen=True, slots=True)
+class UsedFiles:
+    """The files that jobs up to ``last_id`` refer to. ``last_id`` is None if no jobs remained."""
+
+    names: list[str]
+    last_id: JobId | None
+
+
+def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[AffectedJob]:
+    """Delete jobs that are not running."""
+    params = {"ids": list(ids), **read_lifetimes(connection, ids)}
+    return fetch_rows(connection, "administer/purge_jobs", params, AffectedJob)
+
+
+def list_payload_files(connection: Executor, *, after_id: int, limit: int) -> UsedFiles:
+    """Find the argument files of a batch of jobs."""
+    params = {"after_id": after_id, "limit": limit}
+    return fetch_row(connection, "administer/list_payload_files", params, UsedFiles)
+
+
+def erase_jobs(connection: Executor, ids: Sequence[JobId]) -> int:
+    """Remove potentially personal data from finished jobs."""
+    return int(fetch_value(connection, "administer/erase_jobs", {"ids": bigints(ids)}))
+
+
+def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
+    """Remove the errors of jobs' attempts."""
+    return int(fetch_value(connection, "administer/erase_attempts", {"ids": bigints(ids)}))
+
+
+def erase_text(connection: Executor, text: str) -> int:
+    """Remove a string from records outside of jobs."""
+    return int(fetch_value(connection, "administer/erase_text", {"text": text}))

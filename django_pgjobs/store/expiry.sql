@@ -1,0 +1,81 @@
+-- claim/find_late_retries: find the claimed jobs that would start over after their expiry.
+--
+-- ids  bigint[]
+--
+-- Returns the `id` of each.
+-- Index   jobs_active_pkey
+SELECT wanted.id
+FROM @few(%(ids)s::bigint[]) AS wanted (id)
+WHERE (SELECT @is_late_retry(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = wanted.id)
+
+
+-- finish/mark_retries: mark the waiting jobs whose retry must start by their expires_at.
+--
+-- ids  bigint[]  jobs whose attempt has just ended
+--
+-- Producers need the mark to take the key of an expired retry: they may not read what is_late_retry does.
+--
+-- Returns nothing.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+UPDATE jobs_active AS job
+SET meta = coalesce(job.meta, '{}') || jsonb_build_object('expiring_claim', job.claims)
+WHERE job.id = ANY (ARRAY(
+    SELECT locked.id
+    FROM @few(%(ids)s::bigint[]) AS wanted (id)
+    CROSS JOIN LATERAL @try_lock_if(
+        wanted.id, CASE WHEN jobs_active.status <> 'running' THEN @is_late_retry(jobs_active, 'infinity') END
+    ) AS locked
+))
+
+
+-- maintain/expire_retries: cancel up to `limit` jobs whose retry has not started by their expires_at.
+--
+-- limit  int  from 1 to 1000
+--
+-- Returns `id` of each expired job.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_expiry
+WITH expired AS MATERIALIZED (
+    SELECT late.id
+    FROM (
+        SELECT job.id
+        FROM jobs_active AS job
+        WHERE job.status <> 'running'
+            AND @is_late_retry(job, statement_timestamp())
+        ORDER BY job.expires_at
+        -- With only a parameter, a generic plan expects a tenth of all rows, which would trigger JIT.
+        LIMIT 1000
+        FOR UPDATE SKIP LOCKED
+    ) AS late
+    LIMIT %(limit)s::integer
+),
+finished AS (
+    DELETE FROM jobs_active
+    WHERE jobs_active.id = ANY (ARRAY(SELECT expired.id FROM expired))
+        AND jobs_active.status <> 'running'
+    RETURNING @kept_columns(jobs_active),
+        'cancelled' AS status,
+        clock_timestamp() AS finished_at,
+        (SELECT latest.error_class FROM @last_ending(jobs_active) AS latest) AS error_class,
+        concat(
+            'Expired: not retried by ' || jobs_active.expires_at::text || '.',
+            (
+                SELECT ' The last error was: ' || nullif(concat_ws(': ', latest.error_class, latest.error_message), '')
+                FROM @last_ending(jobs_active) AS latest
+            )
+        ) AS error_message,
+        @expired() AS fingerprint,
+        NULL AS result,
+        NULL AS log,
+        @EXPIRED_END AS end_reason,
+        NULL AS cause_id,
+        jobs_active.held_by AS cause_gate
+),
+buried AS (
+    @move_to_history(finished)
+    RETURNING id,
+        @after_end(true) AS batch_id
+)
+SELECT buried.id
+FROM buried

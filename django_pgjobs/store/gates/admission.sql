@@ -1,0 +1,618 @@
+-- gates/declare_limits: store the limits that are declared in code.
+--
+-- names       text[]      in ascending order, to prevent deadlocks
+-- at_a_time   int[]       the concurrency of each; null if unlimited
+-- per_period  int[]       the rate of each; null if unlimited
+-- periods     interval[]  the period of each rate, or null
+--
+-- Operators' overrides are kept, and unchanged rows are not written. A locked row does not prevent
+-- the other limits from being written.
+--
+-- Returns `name` of each limit that was not written, because another session has locked its row or has
+-- just written it. The caller should retry.
+-- Locks   limits rows until commit: waits for new ones, SKIP LOCKED for changed ones.
+WITH given AS MATERIALIZED (
+    SELECT named.name,
+        named.at_a_time,
+        named.per_period,
+        coalesce(named.period, '1 minute') AS period
+    FROM unnest(
+        %(names)s::text[],
+        %(at_a_time)s::integer[],
+        %(per_period)s::integer[],
+        %(periods)s::interval[]
+    ) AS named (name, at_a_time, per_period, period)
+),
+-- Insert only the missing ones: even with DO NOTHING, a conflict waits for a session updating the row.
+added AS (
+    INSERT INTO limits (name, at_a_time, per_period, period)
+    SELECT given.name,
+        given.at_a_time,
+        given.per_period,
+        given.period
+    FROM given
+    WHERE given.name NOT IN (SELECT limits.name FROM limits)
+    ORDER BY given.name
+    ON CONFLICT (name) DO NOTHING
+    RETURNING limits.name
+),
+locked AS MATERIALIZED (
+    SELECT limits.name
+    FROM limits
+    JOIN given ON given.name = limits.name
+    WHERE (limits.at_a_time, limits.per_period, limits.period)
+        IS DISTINCT FROM (given.at_a_time, given.per_period, given.period)
+    FOR NO KEY UPDATE OF limits SKIP LOCKED
+),
+changed AS (
+    UPDATE limits
+    SET at_a_time = given.at_a_time,
+        per_period = given.per_period,
+        period = given.period
+    FROM given
+    WHERE limits.name = given.name
+        AND limits.name IN (SELECT locked.name FROM locked)
+    RETURNING limits.name
+)
+SELECT given.name
+FROM given
+LEFT JOIN limits ON limits.name = given.name
+WHERE (limits.at_a_time, limits.per_period, limits.period)
+        IS DISTINCT FROM (given.at_a_time, given.per_period, given.period)
+    AND given.name NOT IN (SELECT added.name FROM added UNION ALL SELECT changed.name FROM changed)
+
+
+-- gates/lock_gates: take the exclusive right to admit jobs at the given gates, until the transaction ends.
+--
+-- gates    text[]
+-- timeout  text    the longest wait for a lock, in the format of lock_timeout
+--
+-- take_permits or take_turns follows in the same transaction. As a separate statement it gets a new
+-- snapshot, which includes every job that the previous lock holder admitted.
+--
+-- Gates are hashed into 1,024 buckets, so that no claim can fill the server's lock table. Buckets are
+-- locked in ascending order and before any row, which prevents deadlocks. The locks are only held
+-- briefly, so waiting is better than requeuing the claimed jobs.
+--
+-- Returns nothing useful.
+-- Locks   advisory locks of the class 1785160052 ('jgat' in ASCII), until commit.
+SELECT pg_advisory_xact_lock(1785160052, ordered.bucket)
+FROM (SELECT set_config('lock_timeout', %(timeout)s::text, true)) AS patience
+CROSS JOIN (
+    SELECT DISTINCT hashtext(named.gate) & 1023 AS bucket
+    FROM unnest(%(gates)s::text[]) AS named (gate)
+    ORDER BY 1
+) AS ordered
+
+
+-- gates/take_permits: admit as many newly claimed jobs as their limits have capacity for.
+--
+-- ids           bigint[]     most urgent first; a job appears once for each of its limits
+-- fence_tokens  bigint[]     all arrays have the same length
+-- gates         text[]       'limit NAME' or 'limit NAME/KEY'
+-- costs         int[]        the permits that the job needs, capped at the size of the limit
+-- now           timestamptz  null for the server's clock; only tests pass a value
+--
+-- Runs after lock_gates in the same transaction, which makes limits strict. A job gets all of its permits
+-- or none. Capacity that other jobs have reserved is not available: see reserve_limits.
+--
+-- A job does not overtake earlier blocked jobs of its tenant, unless it has been blocked itself (held_cost
+-- is set). Otherwise, a steady stream of new jobs would starve the oldest.
+--
+-- A resumed workflow needs only concurrency permits, so it passes a line that may be waiting for the rate.
+--
+-- A limit without a row admits nothing: it is declared, but could not be written yet.
+--
+-- Returns `id` of each job that may not start, with the `gate` and `cost` of a limit that lacks capacity
+-- for it, and whether that limit `has_row`. A job whose lease is lost may not start either.
+-- Locks   new rows, and the reservations of admitted jobs.
+-- Index   jobs_active_pkey, jobs_active_lines, limit_uses_pkey
+WITH clock AS MATERIALIZED (
+    SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+),
+asked AS MATERIALIZED (
+    SELECT given.id,
+        given.fence_token,
+        given.gate,
+        given.cost,
+        given.position,
+        job.id IS NOT NULL AS is_owned,
+        job.tenant_id,
+        job.claim_order,
+        job.held_cost,
+        job.is_prepaid
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(fence_tokens)s::bigint[],
+        %(gates)s::text[],
+        %(costs)s::integer[]
+    ) WITH ORDINALITY AS given (id, fence_token, gate, cost, position)
+    LEFT JOIN LATERAL (
+        SELECT jobs_active.id,
+            jobs_active.tenant_id,
+            jobs_active.claim_order,
+            jobs_active.held_cost,
+            @is_prepaid(jobs_active) AS is_prepaid
+        FROM jobs_active
+        WHERE jobs_active.id = given.id
+            AND jobs_active.fence_token = given.fence_token
+        LIMIT 1
+    ) AS job ON true
+),
+reserved AS MATERIALIZED (
+    SELECT reservation.job_id,
+        reservation.gate,
+        reservation.cost,
+        reservation.job_id = ANY (%(ids)s::bigint[]) AS is_asking
+    FROM clock
+    CROSS JOIN pgjobs_reserved(clock.now) AS reservation
+),
+-- The first job in each line. Looked up once per line, not per job: each lookup reads a whole index page.
+heads AS MATERIALIZED (
+    SELECT line.gate, line.tenant_id, head.claim_order, head.id
+    FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.claim_order, jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.held_by = line.gate
+            AND jobs_active.tenant_id = line.tenant_id
+        ORDER BY jobs_active.claim_order, jobs_active.id
+        LIMIT 1
+    ) AS head
+),
+rooms AS MATERIALIZED (
+    SELECT named.gate,
+        room.seats,
+        room.uses,
+        room.most,
+        room.period,
+        room.total,
+        (SELECT coalesce(sum(reserved.cost), 0) FROM reserved WHERE reserved.gate = named.gate AND NOT reserved.is_asking)
+            AS reserved,
+        greatest(room.used_at, clock.now) AS now
+    FROM clock
+    CROSS JOIN (SELECT DISTINCT asked.gate FROM asked) AS named
+    LEFT JOIN LATERAL @usable_room(named.gate, clock.now) AS room ON true
+),
+judged AS MATERIALIZED (
+    SELECT asked.id,
+        asked.fence_token,
+        asked.gate,
+        asked.tenant_id,
+        least(asked.cost, rooms.most) AS cost,
+        rooms.period IS NOT NULL AS has_row,
+        asked.is_prepaid,
+        asked.is_owned
+            AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL)
+            AND rooms.period IS NOT NULL
+            AND (sum(least(asked.cost, rooms.most)) OVER line <= rooms.seats - rooms.reserved) IS NOT FALSE
+            AND (
+                asked.is_prepaid
+                OR sum(least(asked.cost, rooms.most)) FILTER (WHERE NOT asked.is_prepaid) OVER line <= rooms.uses - rooms.reserved
+            ) IS NOT FALSE AS is_open
+    FROM asked
+    JOIN rooms ON rooms.gate = asked.gate
+    LEFT JOIN heads ON heads.gate = asked.gate
+        AND heads.tenant_id = asked.tenant_id
+        AND asked.held_cost IS NULL
+        AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
+    WINDOW line AS (PARTITION BY asked.gate ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position)
+),
+closed AS MATERIALIZED (
+    SELECT DISTINCT ON (judged.id) judged.id,
+        judged.gate,
+        judged.cost,
+        judged.has_row
+    FROM judged
+    WHERE NOT judged.is_open
+    ORDER BY judged.id, judged.has_row, judged.gate
+),
+passed AS MATERIALIZED (
+    SELECT judged.id,
+        judged.fence_token,
+        judged.gate,
+        judged.tenant_id,
+        judged.cost,
+        judged.is_prepaid
+    FROM judged
+    WHERE judged.id NOT IN (SELECT closed.id FROM closed)
+),
+redeemed AS (@delete_for_jobs(pgjobs_reservations, ARRAY(SELECT passed.id FROM passed))),
+seated AS (
+    INSERT INTO job_seats (gate, fence_token, job_id, cost)
+    SELECT passed.gate,
+        passed.fence_token,
+        passed.id,
+        passed.cost
+    FROM passed
+    JOIN rooms ON rooms.gate = passed.gate
+    WHERE rooms.seats IS NOT NULL
+),
+used AS (
+    INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
+    SELECT rooms.gate,
+        rooms.now,
+        rooms.total + sum(passed.cost),
+        sum(passed.cost),
+        rooms.now + rooms.period,
+        -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
+        (
+            SELECT served.tenant_id
+            FROM passed AS served
+            WHERE served.gate = rooms.gate
+                AND NOT served.is_prepaid
+            GROUP BY served.tenant_id
+            ORDER BY count(*) DESC, served.tenant_id <= @last_served(rooms.gate) DESC, served.tenant_id DESC
+            LIMIT 1
+        )
+    FROM passed
+    JOIN rooms ON rooms.gate = passed.gate
+    WHERE rooms.uses IS NOT NULL
+        AND NOT passed.is_prepaid
+    GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period
+    HAVING sum(passed.cost) > 0
+)
+SELECT closed.id,
+    closed.gate,
+    closed.cost,
+    closed.has_row
+FROM closed
+
+
+-- gates/take_turns: admit the newly claimed jobs that are next in their groups.
+--
+-- ids           bigint[]  all arrays have one element per job
+-- fence_tokens  bigint[]
+-- gates         text[]    'group TENANT/KEY'
+--
+-- Runs after lock_gates in the same transaction, so that two jobs of a group never both start.
+--
+-- Returns `id` and `gate` of each job that may not start, including those whose lease is lost.
+-- Locks   job_places rows of admitted jobs, until commit.
+-- Index   jobs_active_pkey
+WITH asked AS MATERIALIZED (
+    SELECT given.id,
+        given.gate,
+        coalesce(
+            @token_of(given.id) = given.fence_token,
+            false
+        ) AS is_owned
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(fence_tokens)s::bigint[],
+        %(gates)s::text[]
+    ) AS given (id, fence_token, gate)
+),
+nexts AS MATERIALIZED (
+    SELECT named.gate,
+        next.job_id,
+        next.place
+    FROM (SELECT DISTINCT asked.gate FROM asked) AS named
+    CROSS JOIN pgjobs_next_of_group(named.gate) AS next
+),
+begun AS (
+    UPDATE job_places
+    SET place = -job_places.place
+    FROM nexts
+    WHERE job_places.gate = nexts.gate
+        AND job_places.place = nexts.place
+        AND job_places.place > 0
+        AND nexts.job_id IN (SELECT asked.id FROM asked WHERE asked.is_owned)
+)
+SELECT asked.id,
+    asked.gate
+FROM asked
+LEFT JOIN nexts ON nexts.gate = asked.gate
+WHERE NOT asked.is_owned
+    OR nexts.job_id <> asked.id
+
+
+-- gates/reserve_limits: prevent starvation of jobs with several limits, by reserving permits while they wait.
+--
+-- ids        bigint[]  jobs that take_permits has just rejected, most urgent first, once for each limit
+-- gates      text[]    all arrays have the same length
+-- costs      int[]
+-- waits_for  text[]    the limit that rejected the job: the first, by name, without capacity
+--
+-- A job is blocked at one limit at a time, and later jobs use up its other limits meanwhile. Once it has
+-- been sent from one limit to another twice, it reserves the limits whose names sort before the one that
+-- it waits for. This order prevents two jobs from waiting for each other.
+--
+-- A reserved permit sits idle, so only one job per line gets a reservation. It expires after twice the
+-- time that the job has been passed over: at least a second and at most ten minutes. A reservation can
+-- only reduce a limit's capacity, so this needs no lock.
+--
+-- Returns nothing.
+-- Locks   the jobs' rows of pgjobs_reservations, until commit.
+-- Index   jobs_active_pkey
+WITH asked AS MATERIALIZED (
+    SELECT given.id,
+        given.waits_for,
+        min(given.position) AS position,
+        jsonb_object_agg(given.gate, given.cost) FILTER (WHERE given.gate < given.waits_for) AS costs
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(gates)s::text[],
+        %(costs)s::integer[],
+        %(waits_for)s::text[]
+    ) WITH ORDINALITY AS given (id, gate, cost, waits_for, position)
+    -- Most jobs are rejected only once, and need no row.
+    WHERE (SELECT jobs_active.held_cost FROM jobs_active WHERE jobs_active.id = given.id) IS NOT NULL
+    GROUP BY given.id, given.waits_for
+),
+judged AS MATERIALIZED (
+    SELECT asked.id,
+        asked.waits_for,
+        asked.position,
+        asked.costs,
+        coalesce(known.since, statement_timestamp()) AS since,
+        coalesce(known.is_starving OR known.waits_for <> asked.waits_for, false) AS is_starving,
+        statement_timestamp()
+            + least(greatest(2 * (statement_timestamp() - known.since), interval '1 s'), interval '10 min') AS expires_at
+    FROM asked
+    LEFT JOIN pgjobs_reservations AS known ON known.job_id = asked.id
+),
+chosen AS MATERIALIZED (
+    SELECT DISTINCT ON (judged.waits_for) judged.id,
+        judged.costs,
+        judged.expires_at
+    FROM judged
+    CROSS JOIN LATERAL @usable_room(judged.waits_for, statement_timestamp()) AS room
+    WHERE judged.is_starving
+        AND judged.costs IS NOT NULL
+        -- Not if the rate limit stays exhausted for longer than the reservation would last.
+        AND (room.uses > 0 OR room.opens_at < judged.expires_at OR room.uses IS NULL)
+        AND NOT EXISTS (
+            SELECT FROM pgjobs_reserved(statement_timestamp()) AS other
+            WHERE other.waits_for = judged.waits_for
+                AND other.job_id <> ALL (%(ids)s::bigint[])
+        )
+    ORDER BY judged.waits_for, judged.position
+)
+INSERT INTO pgjobs_reservations (job_id, waits_for, since, is_starving, costs, expires_at)
+SELECT judged.id,
+    judged.waits_for,
+    judged.since,
+    judged.is_starving,
+    chosen.costs,
+    chosen.expires_at
+FROM judged
+LEFT JOIN chosen ON chosen.id = judged.id
+ON CONFLICT (job_id) DO UPDATE
+SET waits_for = excluded.waits_for,
+    is_starving = excluded.is_starving,
+    costs = excluded.costs,
+    expires_at = excluded.expires_at
+
+
+-- gates/block_jobs: undo the claims of jobs that may not start, and block them at their gates.
+--
+-- ids           bigint[]  all arrays have one element per job
+-- fence_tokens  bigint[]
+-- gates         text[]    stored in held_by; null makes the job pending again
+-- costs         int[]     the permits needed from a limit; null for other gates
+-- worker_id     text      the worker that claimed the jobs
+--
+-- Claims do not see a blocked job until it is unblocked. The gate may have opened just before the job
+-- was blocked, so the caller must check it afterward with unblock_limits or unblock_groups.
+--
+-- Returns `id` of each job updated. A job is missing if its lease is lost, it was cancelled,
+-- or another session has locked its row. The caller must release those like any other attempt.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH held AS MATERIALIZED (
+    SELECT job.id,
+        given.gate,
+        given.cost
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(fence_tokens)s::bigint[],
+        %(gates)s::text[],
+        %(costs)s::integer[]
+    ) AS given (id, fence_token, gate, cost)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
+            AND NOT jobs_active.cancel_requested
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+),
+-- In case the worker dies before it checks the gate. Maintenance unblocks at breakers and pauses anyway.
+noted AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT DISTINCT held.gate FROM held WHERE @gate_prefix(held.gate) NOT IN (@BREAKER_GATE, @PAUSE_GATE)
+)
+UPDATE jobs_active
+SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_status,
+    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
+    held_by = held.gate,
+    held_cost = held.cost,
+    -- Or it would pass its breaker whenever the pause ends.
+    is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), @PAUSE_GATE),
+    attempt = greatest(jobs_active.attempt - 1, 0),
+    claims = jobs_active.claims - 1,
+    started_at = nullif(jobs_active.started_at, jobs_active.locked_at),
+    @clear_lease(),
+    -- A deliberate no-op: see mark_running.
+    priority = jobs_active.priority
+FROM held
+WHERE @has_id(jobs_active, held.id)
+    AND jobs_active.status = 'running'
+RETURNING jobs_active.id
+
+
+-- gates/delete_positions: delete the positions of jobs in their groups.
+--
+-- ids  bigint[]  jobs without a group are ignored
+--
+-- A redriven job goes to the end of its group. Its old position, if not yet pruned, would count again.
+--
+-- Returns nothing.
+-- Locks   job_places rows, until commit.
+-- Index   jobs_active_pkey, job_places_pkey
+DELETE FROM job_places
+USING (
+    SELECT jobs_active.id,
+        @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS gate
+    FROM jobs_active
+    WHERE jobs_active.id = ANY (%(ids)s::bigint[])
+        AND jobs_active.group_key IS NOT NULL
+) AS redriven
+WHERE job_places.gate = redriven.gate
+    AND job_places.job_id = redriven.id
+
+
+-- gates/assign_positions: append newly inserted jobs to their groups.
+--
+-- ids  bigint[]  jobs without a group are ignored
+--
+-- Runs in the transaction that inserts the jobs. A trigger assigns their final positions at commit.
+-- So the jobs of one transaction keep the order given here, and if one transaction has to wait for
+-- another, its jobs come after the other's.
+--
+-- Returns nothing.
+-- Locks   only the new rows.
+-- Index   jobs_active_pkey
+INSERT INTO job_places (gate, job_id)
+SELECT job.gate,
+    given.id
+FROM unnest(%(ids)s::bigint[]) WITH ORDINALITY AS given (id, position)
+CROSS JOIN LATERAL (
+    SELECT @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS gate
+    FROM jobs_active
+    WHERE jobs_active.id = given.id
+        AND jobs_active.group_key IS NOT NULL
+    LIMIT 1
+) AS job
+ORDER BY given.position
+
+
+-- gates/prune_permits: delete up to `limit` permits of finished attempts.
+--
+-- limit  int  at least 1
+--
+-- These no longer count toward their limit. They remain if the worker died before deleting them and
+-- the limit has not been checked since.
+--
+-- Returns `job_id` of each.
+-- Locks   job_seats rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+@prune(job_seats, @is_vacated(job_seats))
+RETURNING job_seats.job_id
+
+
+-- gates/prune_positions: delete up to `limit` group positions of jobs that have finished or were deleted.
+--
+-- limit  int  at least 1
+--
+-- These have no effect. They remain if the job was cancelled, or its worker died before deleting them.
+--
+-- Returns `job_id` of each.
+-- Locks   job_places rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+@prune(job_places, NOT @is_unfinished(job_places.job_id))
+RETURNING job_places.job_id
+
+
+-- gates/prune_uses: delete up to `limit` expired uses of rate limits.
+--
+-- limit  int  at least 1
+--
+-- A limit's latest use says whose turn is next, so it gets another minute while jobs wait at the limit.
+--
+-- Returns `gate` of each, deleted or not.
+-- Locks   limit_uses rows, SKIP LOCKED, until commit.
+-- Index   limit_uses_expiry, limit_uses_pkey
+WITH expired AS MATERIALIZED (
+    SELECT limit_uses.ctid,
+        limit_uses.gate,
+        -- Not EXISTS, for which the planner may hash all blocked jobs.
+        (SELECT true FROM jobs_active WHERE jobs_active.held_by = limit_uses.gate ORDER BY jobs_active.tenant_id LIMIT 1)
+            AND limit_uses.used_at = (SELECT max(other.used_at) FROM limit_uses AS other WHERE other.gate = limit_uses.gate)
+            AS is_needed
+    FROM limit_uses
+    WHERE limit_uses.expires_at < statement_timestamp()
+    ORDER BY limit_uses.expires_at
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+),
+kept AS (
+    UPDATE limit_uses
+    SET expires_at = statement_timestamp() + interval '1 minute'
+    WHERE limit_uses.ctid = ANY (ARRAY(SELECT expired.ctid FROM expired WHERE expired.is_needed))
+),
+deleted AS (
+    DELETE FROM limit_uses
+    WHERE limit_uses.ctid = ANY (ARRAY(SELECT expired.ctid FROM expired WHERE expired.is_needed IS NOT TRUE))
+)
+SELECT expired.gate
+FROM expired
+
+
+-- gates/prune_reservations: delete up to `limit` reservations of jobs that have finished or were deleted.
+--
+-- limit  int  at least 1
+--
+-- Returns `job_id` of each.
+-- Locks   pgjobs_reservations rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+@prune(pgjobs_reservations, NOT @is_unfinished(pgjobs_reservations.job_id))
+RETURNING pgjobs_reservations.job_id
+
+
+-- gates/exhaust_limits: close the limits that running attempts have reported as exhausted.
+--
+-- ids           bigint[]
+-- fence_tokens  bigint[]    all arrays have the same length
+-- gates         text[]      'limit NAME' or 'limit NAME/KEY'
+-- durations     interval[]
+-- worker_id     text
+--
+-- A report is a row of limit_uses under a gate of its own, so it is pruned and erased like a use:
+--     used_at     when the limit opens again
+--     total       the fencing token, which keeps the rows distinct
+--     cost        the length of the streak at that time, in milliseconds
+--     expires_at  a minute later, so that the next report can continue the streak
+--
+-- Rows are only added, and the latest time applies, so no report can shorten another or wait for it.
+-- A streak continues if the limit was open for no longer than the new report lasts, or for five seconds.
+--
+-- Returns nothing.
+-- Locks   only the new rows.
+-- Index   jobs_active_pkey, limit_uses_pkey
+INSERT INTO limit_uses (gate, used_at, total, cost, expires_at)
+SELECT @exhaustion_gate(given.gate),
+    ends.at,
+    given.fence_token,
+    coalesce(previous.cost, 0) + 1000 * extract(epoch FROM ends.at - coalesce(previous.used_at, statement_timestamp())),
+    ends.at + interval '1 min'
+FROM unnest(
+    %(ids)s::bigint[],
+    %(fence_tokens)s::bigint[],
+    %(gates)s::text[],
+    %(durations)s::interval[]
+) AS given (id, fence_token, gate, duration)
+CROSS JOIN LATERAL @find_owned(given, %(worker_id)s::text) AS job
+CROSS JOIN LATERAL (SELECT statement_timestamp() + given.duration AS at) AS ends
+LEFT JOIN LATERAL (
+    SELECT report.used_at, report.cost
+    FROM limit_uses AS report
+    WHERE report.gate = @exhaustion_gate(given.gate)
+        AND report.used_at >= statement_timestamp() - greatest(given.duration, interval '5 s')
+        AND report.expires_at > statement_timestamp()
+    ORDER BY report.used_at DESC
+    LIMIT 1
+) AS previous ON true
+WHERE previous.used_at IS NULL OR previous.used_at < ends.at
+
+
+-- gates/find_exhausted: find which of the given limits are exhausted.
+--
+-- gates  text[]  'limit NAME' or 'limit NAME/KEY'
+--
+-- Returns `gate` of each.
+-- Index   limit_uses_pkey
+SELECT named.gate
+FROM unnest(%(gates)s::text[]) AS named (gate)
+WHERE @exhausted_until(named.gate, statement_timestamp()) IS NOT NULL

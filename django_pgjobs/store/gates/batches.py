@@ -1,0 +1,85 @@
+"""Batches: their members, their progress, and the jobs outside that they wait for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from ..connections.arrays import bigints
+from ..execute import (
+    Executor,
+    JobId,
+    execute,
+    fetch_row,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+)
+from .dependencies import BatchProgress
+
+
+@dataclass(frozen=True, slots=True)
+class Membership:
+    """A job added to a batch. ``problem`` is ``unknown``, ``ended``, ``circle`` or None."""
+
+    id: JobId
+    problem: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Outsiders:
+    """Existing jobs that count toward a batch because they held the keys of its members."""
+
+    batch_id: int
+    job_ids: list[JobId]
+
+
+def insert_batch(connection: Executor, *, name: str) -> int:
+    """Create a batch; return its id."""
+    return int(fetch_value(connection, "dependencies/insert_batch", {"name": name}))
+
+
+def hold_batch(connection: Executor, batch_id: int) -> None:
+    """Keep a batch open until commit."""
+    execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
+
+
+def join_batch(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[Membership]:
+    """Make new jobs members of a batch."""
+    params = {"batch_id": batch_id, "ids": bigints(ids)}
+    return fetch_rows(connection, "dependencies/join_batch", params, Membership)
+
+
+def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:
+    """Return unfinished jobs outside a batch."""
+    params = {"batch_id": batch_id, "ids": bigints(ids)}
+    return fetch_values(connection, "dependencies/find_outsiders", params)
+
+
+def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) -> None:
+    """Make existing jobs count toward a new batch."""
+    execute(connection, "dependencies/keep_outsiders", {"batch_id": batch_id, "ids": bigints(ids)})
+
+
+def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
+    """Return outside jobs that count for batches."""
+    return fetch_rows(connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, Outsiders)
+
+
+def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
+    """Return the progress of a batch."""
+    return fetch_row(connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress)
+
+
+def keep_members(
+    connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
+) -> None:
+    """Save members' outcomes before they are dropped."""
+    execute(connection, "dependencies/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
+
+
+def prune_batches(connection: Executor, *, retention: timedelta, limit: int) -> int:
+    """Delete old batches that have finished."""
+    params = {"retention": retention, "limit": limit}
+    return len(fetch_values(connection, "dependencies/prune_batches", params))

@@ -1,0 +1,94 @@
+-- finish/declare_hooks: store the declared hooks: the job that runs when another job becomes dead.
+--
+-- job_names     text[]      every declared job, ascending, so that two workers cannot deadlock
+-- hook_names    text[]      null for no hook; all arrays have the same length
+-- arguments     text[]      the names of the hook's parameters, comma-separated; null if it takes any
+-- queues        text[]      the hook's queue
+-- priorities    smallint[]  the hook's priority
+-- max_attempts  int[]       the hook's maximum number of attempts
+-- versions      smallint[]  the version of the hook's arguments
+--
+-- Unchanged rows are not written.
+--
+-- Returns nothing.
+-- Locks   the rows of job_hooks that change, waiting, until commit.
+WITH given AS MATERIALIZED (
+    SELECT declared.job_name,
+        declared.hook_name,
+        string_to_array(declared.arguments, ',') AS arguments,
+        declared.queue_name,
+        declared.priority,
+        declared.max_attempts,
+        declared.version
+    FROM unnest(
+        %(job_names)s::text[],
+        %(hook_names)s::text[],
+        %(arguments)s::text[],
+        %(queues)s::text[],
+        %(priorities)s::smallint[],
+        %(max_attempts)s::integer[],
+        %(versions)s::smallint[]
+    ) AS declared (job_name, hook_name, arguments, queue_name, priority, max_attempts, version)
+),
+removed AS (
+    DELETE FROM job_hooks
+    USING given
+    WHERE job_hooks.job_name = given.job_name
+        AND given.hook_name IS NULL
+)
+INSERT INTO job_hooks AS known (job_name, hook_name, arguments, queue_name, priority, max_attempts, version)
+SELECT given.job_name,
+    @hook_options(given)
+FROM given
+WHERE given.hook_name IS NOT NULL
+ORDER BY given.job_name
+ON CONFLICT (job_name) DO UPDATE
+SET hook_name = excluded.hook_name,
+    arguments = excluded.arguments,
+    queue_name = excluded.queue_name,
+    priority = excluded.priority,
+    max_attempts = excluded.max_attempts,
+    version = excluded.version
+WHERE (@hook_options(known))
+    IS DISTINCT FROM (@hook_options(excluded))
+
+
+-- administer/declare_task_hooks: give the hook of Celery tasks to those of these tasks that no worker has declared.
+--
+-- ids  bigint[]  unfinished jobs
+--
+-- Returns nothing.
+-- Locks   the new rows of job_hooks, waiting, in the order of their names, until commit.
+-- Index   jobs_active_pkey
+INSERT INTO job_hooks (job_name, hook_name, arguments, queue_name, priority, max_attempts, version)
+SELECT DISTINCT task.job_name,
+    @hook_options(hook)
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+CROSS JOIN LATERAL (
+    SELECT jobs_active.job_name
+    FROM jobs_active
+    WHERE jobs_active.id = wanted.id
+        AND @is_celery_task(jobs_active)
+    LIMIT 1
+) AS task
+CROSS JOIN (SELECT @hook_options(job_hooks) FROM job_hooks WHERE job_hooks.hook_name = @SETTLE LIMIT 1) AS hook
+WHERE NOT EXISTS (SELECT FROM job_hooks WHERE job_hooks.job_name = task.job_name)
+ORDER BY task.job_name
+ON CONFLICT (job_name) DO NOTHING
+
+
+-- administer/find_hook_jobs: find the on_failure jobs that were enqueued with the arguments of the given jobs.
+--
+-- ids  bigint[]  the failed jobs, which must still exist
+--
+-- While the parent exists, only a hook's dependency has a status, which enqueue_hook writes.
+--
+-- Returns `job_id` and `parent_id` of each.
+-- Locks   nothing.
+-- Index   job_dependencies_parent
+SELECT job_dependencies.job_id,
+    job_dependencies.parent_id
+FROM job_dependencies
+WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
+    AND job_dependencies.wants = 'failure'
+    AND job_dependencies.status IS NOT NULL

@@ -1,0 +1,115 @@
+"""Unblocking: make jobs pending when their limit or group lets them start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from ..connections.arrays import bigints
+from ..execute import (
+    Executor,
+    JobId,
+    execute,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class UnblockedLimit:
+    """The result of unblocking as many jobs as a limit has capacity for.
+
+    Attributes:
+        queues: the queue of each unblocked job.
+        job_id: one of the unblocked jobs.
+        opens_in: the time until a rate limit may have capacity again.
+    """
+
+    gate: str
+    queues: list[str]
+    job_id: JobId | None
+    opens_in: timedelta | None
+
+
+@dataclass(frozen=True, slots=True)
+class UnclaimedJob:
+    """A job that was unblocked, and is still pending."""
+
+    id: JobId
+    tenant_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class Head:
+    """The first job in the line at a gate."""
+
+    gate: str
+    tenant_id: int
+    job_name: str
+    payload: str
+    payload_version: int
+
+
+def unblock_limits(
+    connection: Executor, gates: Mapping[str, int], *, now: datetime | None = None
+) -> list[UnblockedLimit]:
+    """Unblock as many jobs as the limits have capacity for.
+
+    ``gates`` maps each limit to the tenant that was served last. Only tests pass ``now``.
+    """
+    params = {"gates": list(gates), "after_tenants": bigints(gates.values()), "now": now}
+    return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)
+
+
+def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
+    """Unblock the next jobs of groups; return their queues."""
+    return fetch_values(connection, "gates/unblock_groups", {"gates": list(gates)})
+
+
+def unblock_stalled(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
+    """Unblock jobs regardless of capacity; return queues."""
+    params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
+    return fetch_values(connection, "gates/unblock_stalled", params)
+
+
+def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[UnclaimedJob]:
+    """Return the jobs that are still pending."""
+    return fetch_rows(connection, "gates/find_unclaimed", {"ids": bigints(ids)}, UnclaimedJob)
+
+
+def read_heads(connection: Executor, gates: Iterable[str]) -> list[Head]:
+    """Return the first blocked job at each gate."""
+    return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, Head)
+
+
+def may_unblock(connection: Executor) -> bool:
+    """Return whether this role may unblock jobs."""
+    return bool(fetch_value(connection, "gates/may_unblock", {}))
+
+
+def list_blocked_gates(connection: Executor, *, after: str, limit: int) -> list[str]:
+    """Return the next gates that have blocked jobs."""
+    return fetch_values(connection, "gates/list_blocked_gates", {"after": after, "limit": limit})
+
+
+def record_changes(connection: Executor, gates: Iterable[str]) -> None:
+    """Record that some gates may have opened."""
+    execute(connection, "gates/record_changes", {"gates": list(gates)})
+
+
+def take_changes(connection: Executor, *, limit: int) -> list[str]:
+    """Delete recorded changes and return their gates."""
+    return fetch_values(connection, "gates/take_changes", {"limit": limit})
+
+
+def list_vacated_limits(connection: Executor, *, limit: int) -> list[str]:
+    """Return limits with permits of finished attempts."""
+    return fetch_values(connection, "gates/list_vacated_limits", {"limit": limit})
+
+
+def list_limit_values(connection: Executor) -> dict[str, str]:
+    """Return what each limit allows, by name."""
+    return dict(run(connection, "gates/list_limit_values", {}))

@@ -1,0 +1,612 @@
+-- keys/read_options: read the options of jobs that enqueues have resolved to.
+--
+-- ids  bigint[]
+--
+-- Returns `id`, `queue`, `priority`, `created_at`, `started_at`, `scheduled_at`, `expires_at` and `meta` of each.
+-- Index   jobs_active_pkey
+SELECT job.id, job.queue_name AS queue, job.priority,
+    job.created_at, job.started_at, job.scheduled_at, job.expires_at, job.meta::text AS meta
+FROM jobs_active AS job
+WHERE job.id = ANY (%(ids)s::bigint[])
+
+
+-- keys/share_keys: record the keys of jobs that do not hold them in the unique index.
+--
+-- ids        bigint[]
+-- key_gates  text[]    of the same length; see pgjobs_jobs_with_key
+-- keys       text[]    null for a debounced job, which never has duplicates
+-- formers    jsonb[]   the gates of a debounced job's key by its former names, for keep_debounced; or null
+--
+-- The job's `meta` gets a copy of these, which stays with it in the history.
+--
+-- Returns nothing.
+-- Locks   rows that the caller has written or locked; a slot and its job_keys rows, until commit.
+-- Index   jobs_active_pkey
+WITH given AS MATERIALIZED (
+    SELECT shared.gate,
+        shared.shared_key,
+        shared.former_gates,
+        shared.id
+    FROM unnest(%(key_gates)s::text[], %(keys)s::text[], %(formers)s::jsonb[], %(ids)s::bigint[])
+        AS shared (gate, shared_key, former_gates, id)
+),
+copied AS (
+    UPDATE jobs_active
+    SET meta = coalesce(jobs_active.meta, '{}')
+        || jsonb_strip_nulls(jsonb_build_object('key_gate', given.gate, 'shared_key', given.shared_key, 'former_gates', given.former_gates))
+    FROM given
+    WHERE @has_id(jobs_active, given.id)
+        AND jobs_active.meta ->> 'key_gate' IS NULL
+    RETURNING jobs_active.tenant_id, jobs_active.job_name, jobs_active.idempotency_key, given.gate, given.shared_key
+),
+-- Only a unique index shows probe_sharers what its snapshot hides. Each transaction takes a free slot, so that
+-- jobs with different parents don't wait for each other. Only they need a marker: a replace writes a record.
+marked AS (
+    INSERT INTO job_keys (@key_columns())
+    SELECT DISTINCT ON (copied.gate) copied.tenant_id, copied.job_name,
+        copied.gate || '/' || coalesce((SELECT slot FROM @marker_slots() WHERE pg_try_advisory_xact_lock(1785881963, slot) LIMIT 1), 0),
+        0, statement_timestamp(), statement_timestamp() + interval '1 day'
+    FROM copied
+    WHERE copied.shared_key IS NOT NULL
+        AND copied.idempotency_key IS NOT NULL
+    ORDER BY copied.gate
+    ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE SET expires_at = excluded.expires_at
+)
+INSERT INTO job_places (gate, job_id)
+SELECT given.gate,
+    given.id
+FROM given
+
+
+-- keys/list_marker_slots: list the slots in which share_keys may have left a marker that this transaction can't see.
+--
+-- Returns each `slot`; none at READ COMMITTED.
+-- Locks   nothing.
+SELECT slot
+FROM @marker_slots()
+WHERE @keeps_snapshot()
+
+
+-- keys/probe_sharers: raise a serialization failure if share_keys has marked a key since the transaction's snapshot.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]    of the same length
+-- idempotency_keys  text[]    the gates of the keys
+-- slots             int[]     from list_marker_slots, each checked for every key
+--
+-- Returns nothing.
+-- Locks   job_keys rows, waiting, until the caller rolls this back.
+INSERT INTO job_keys (@key_columns())
+SELECT given.tenant_id, given.job_name, given.gate || '/' || slot, 0, statement_timestamp(), statement_timestamp()
+FROM unnest(%(tenant_ids)s::bigint[], %(job_names)s::text[], %(idempotency_keys)s::text[]) AS given (tenant_id, job_name, gate)
+CROSS JOIN unnest(%(slots)s::integer[]) AS slot
+ORDER BY given.gate, slot
+ON CONFLICT DO NOTHING
+
+
+-- keys/find_sharers: find the duplicates of new jobs that the unique index would not show.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]     of the same length, as all that follow
+-- idempotency_keys  text[]
+-- key_gates         text[]
+-- have_parents      boolean[]
+--
+-- Returns `position` (from 1) of each job that has one, and the `holder_id` to return in its place, or null if
+-- the jobs have different parents.
+-- Index   job_places_pkey, jobs_active_idempotency, jobs_active_pkey
+SELECT wanted.position,
+    CASE WHEN NOT wanted.has_parents THEN @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) END AS holder_id
+FROM unnest(
+    %(tenant_ids)s::bigint[],
+    %(job_names)s::text[],
+    %(idempotency_keys)s::text[],
+    %(key_gates)s::text[],
+    %(have_parents)s::boolean[]
+) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, has_parents, position)
+WHERE CASE
+    WHEN (SELECT true FROM job_places WHERE job_places.gate = wanted.key_gate AND (
+        SELECT NOT @is_too_late(job, statement_timestamp()) FROM jobs_active AS job WHERE job.id = job_places.job_id
+    ) LIMIT 1) THEN true
+    WHEN wanted.has_parents THEN @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) IS NOT NULL
+END
+
+
+-- keys/find_holders: find the jobs that enqueues with some keys would return.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]     of the same length, as all that follow
+-- idempotency_keys  text[]
+-- are_throttled     boolean[]  whether unique_for applies
+--
+-- Returns `position` (from 1) of each key, and the `id` of its holder or null.
+-- Index   jobs_active_idempotency, jobs_active_pkey, job_keys_pkey
+SELECT wanted.position,
+    CASE
+        WHEN wanted.is_throttled THEN coalesce(
+            (SELECT holder.id FROM @indexed_holder(wanted.tenant_id, wanted.job_name, wanted.key) AS holder),
+            @finished_holder(wanted.tenant_id, wanted.job_name, wanted.key, '-infinity')
+        )
+        ELSE @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.key)
+    END AS id
+FROM unnest(%(tenant_ids)s::bigint[], %(job_names)s::text[], %(idempotency_keys)s::text[], %(are_throttled)s::boolean[])
+    WITH ORDINALITY AS wanted (tenant_id, job_name, key, is_throttled, position)
+
+
+-- keys/find_expired: find the expired jobs that still have some keys in the unique index.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]     of the same length, as all that follow
+-- idempotency_keys  text[]
+--
+-- Returns `id` of each.
+-- Index   jobs_active_idempotency
+SELECT entry.id
+FROM unnest(%(tenant_ids)s::bigint[], %(job_names)s::text[], %(idempotency_keys)s::text[]) AS wanted (tenant_id, job_name, key)
+CROSS JOIN LATERAL @index_entry(wanted.tenant_id, wanted.job_name, wanted.key) AS entry
+WHERE entry.is_expired
+
+
+-- keys/release_keys: take the keys of expired jobs out of the unique index, for new jobs.
+--
+-- ids  bigint[]
+--
+-- The jobs are left to expire_jobs, because a producer may not finish jobs. A redrive restores the key.
+--
+-- Returns `id` of each job changed.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+UPDATE jobs_active AS job
+SET idempotency_key = NULL,
+    meta = coalesce(job.meta, '{}') || jsonb_build_object('expired_key', job.idempotency_key)
+WHERE job.id = ANY (ARRAY(
+    SELECT locked.id
+    FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+    CROSS JOIN LATERAL @try_lock_if(
+        wanted.id, jobs_active.idempotency_key IS NOT NULL AND @is_too_late(jobs_active, statement_timestamp())
+    ) AS locked
+))
+RETURNING job.id
+
+
+-- keys/give_up_keys: free the keys of children that are about to be cancelled, whether they hold or share them.
+--
+-- ids  bigint[]  locked by the caller
+--
+-- As after release_keys, a redrive restores the key.
+--
+-- Returns nothing.
+-- Locks   the jobs' rows of job_places, until commit.
+-- Index   jobs_active_pkey, job_places_pkey
+WITH freed AS (
+    UPDATE jobs_active AS job
+    SET idempotency_key = NULL,
+        meta = coalesce(job.meta, '{}') || jsonb_strip_nulls(jsonb_build_object('expired_key', job.idempotency_key))
+    WHERE job.id = ANY (%(ids)s::bigint[])
+    RETURNING job.id, job.meta ->> 'key_gate' AS gate
+)
+DELETE FROM job_places
+USING freed
+WHERE job_places.gate = freed.gate AND job_places.job_id = freed.id
+
+
+-- keys/find_duplicates: find the unfinished jobs that have some keys, and whether they have started.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]    of the same length, as all that follow
+-- idempotency_keys  text[]
+-- key_gates         text[]    see pgjobs_jobs_with_key
+-- starts_within     interval  a worker starts or requeues a job within this time of claiming it
+-- own_id            bigint    the job whose handler is asking, which has started; null for none
+--
+-- Returns `position` (from 1), `id`, `state`, `holds_key`, `is_latest` and `is_superseded`: see store.keys.Duplicate.
+-- Index   jobs_active_idempotency, jobs_active_pkey
+SELECT wanted.position,
+    twin.id,
+    job.state,
+    job.idempotency_key IS NOT DISTINCT FROM wanted.idempotency_key AS holds_key,
+    twin.id IN (SELECT latest.job_id FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.key_gate) AS latest) AS is_latest,
+    job.is_superseded
+FROM unnest(
+    %(tenant_ids)s::bigint[],
+    %(job_names)s::text[],
+    %(idempotency_keys)s::text[],
+    %(key_gates)s::text[]
+) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, position)
+CROSS JOIN pgjobs_jobs_with_key(wanted.tenant_id, wanted.job_name, wanted.idempotency_key, wanted.key_gate) AS twin
+CROSS JOIN LATERAL (
+    SELECT jobs_active.idempotency_key,
+        CASE
+            WHEN jobs_active.locked_at > clock_timestamp() - %(starts_within)s::interval
+                AND jobs_active.locked_at <= clock_timestamp()
+                AND jobs_active.id IS DISTINCT FROM %(own_id)s::bigint THEN 'claimed'
+            WHEN jobs_active.locked_at IS NOT NULL THEN 'running'
+            WHEN @is_too_late(jobs_active, clock_timestamp()) THEN 'expired'
+            WHEN @has_started(jobs_active) THEN 'started'
+            WHEN jobs_active.meta ? 'former_key' OR jobs_active.held_by = @superseded_gate() THEN 'expired'
+            ELSE 'waiting'
+        END AS state,
+        @is_superseded(own) AS is_superseded
+    FROM jobs_active
+    -- A producer may not read `generation`, which only matters for debounced jobs.
+    CROSS JOIN LATERAL (SELECT id, tenant_id, job_name, idempotency_key, meta, created_at, started_at, 1 AS generation) AS own
+    WHERE jobs_active.id = twin.id
+    LIMIT 1
+) AS job
+
+
+-- keys/match_keys: find out which of some keys belong to jobs that are running, or have just finished.
+--
+-- ids               bigint[]  the jobs
+-- tenant_ids        bigint[]
+-- idempotency_keys  text[]    of the same length, as the one that follows
+-- key_gates         text[]    see pgjobs_jobs_with_key
+--
+-- Returns `position` (from 1) and `id`.
+-- Index   jobs_active_pkey, jobs_completed_pkey
+WITH own AS MATERIALIZED (
+    SELECT job.id, job.tenant_id, job.idempotency_key, job.meta ->> 'key_gate' AS key_gate
+    FROM unnest(%(ids)s::bigint[]) AS given (id)
+    CROSS JOIN LATERAL (
+        SELECT id, tenant_id, idempotency_key, meta FROM jobs_active WHERE jobs_active.id = given.id
+        UNION ALL
+        SELECT id, tenant_id, idempotency_key, meta FROM jobs_completed
+        WHERE jobs_completed.id = given.id
+            AND jobs_completed.completed_at >= transaction_timestamp() - interval '1 day'
+        LIMIT 1
+    ) AS job
+)
+SELECT wanted.position,
+    own.id
+FROM unnest(%(tenant_ids)s::bigint[], %(idempotency_keys)s::text[], %(key_gates)s::text[])
+    WITH ORDINALITY AS wanted (tenant_id, idempotency_key, key_gate, position)
+JOIN own ON own.tenant_id = wanted.tenant_id
+    AND (own.idempotency_key = wanted.idempotency_key OR own.key_gate = wanted.key_gate)
+
+
+-- keys/lock_debounced: lock one job for each key that has not started, and that no other session has locked.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]    of the same length, as all that follow
+-- idempotency_keys  text[]    no key of a tenant and name twice
+-- key_gates         text[]    see pgjobs_jobs_with_key
+--
+-- Never waits. A caller that gets no job inserts one, which may cause an extra run but never a missed one.
+-- A job with dependencies is left alone, because the new one has none.
+--
+-- Returns `position` (from 1) and `id`.
+-- Locks   jobs_active rows, and job_places rows of jobs that are gone, SKIP LOCKED, until commit.
+-- Index   jobs_active_idempotency, jobs_active_pkey
+WITH gone AS MATERIALIZED (
+    SELECT job_places.gate,
+        job_places.place
+    FROM job_places
+    WHERE job_places.gate = ANY (%(key_gates)s::text[])
+        AND NOT @is_unfinished(job_places.job_id)
+    FOR UPDATE SKIP LOCKED
+),
+swept AS (
+    DELETE FROM job_places
+    USING gone
+    WHERE job_places.gate = gone.gate
+        AND job_places.place = gone.place
+),
+locked AS MATERIALIZED (
+    SELECT wanted.position,
+        job.id
+    FROM unnest(
+        %(tenant_ids)s::bigint[],
+        %(job_names)s::text[],
+        %(idempotency_keys)s::text[],
+        %(key_gates)s::text[]
+    ) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, position)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = ANY (
+                ARRAY(
+                    SELECT twin.id
+                    FROM pgjobs_jobs_with_key(
+                        wanted.tenant_id, wanted.job_name, wanted.idempotency_key, wanted.key_gate
+                    ) AS twin
+                )
+            )
+            AND NOT @has_started(jobs_active)
+            AND NOT @has_expired(jobs_active, statement_timestamp())
+            AND NOT @is_parent_gate(jobs_active.held_by)
+        LIMIT 1
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+)
+SELECT locked.position,
+    locked.id
+FROM locked
+
+
+-- keys/lock_outdated: lock the waiting debounced jobs whose key has a job that was committed later.
+--
+-- ids  bigint[]  debounced jobs that were just claimed, and have been admitted or blocked
+--
+-- Overlapping transactions each write a job. A group or a limit may hold up the earlier one, which would
+-- then run last, with old arguments. So the caller gives it those of the latest. That may have finished
+-- while the earlier one was being blocked.
+--
+-- Returns `id` of each, with `job_name`, `tenant_id`, `payload`, `payload_version`, `meta` and `group_key`
+--         of the latest.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH outdated AS MATERIALIZED (
+    SELECT job.id,
+        latest.job_id AS latest_id
+    FROM (
+        SELECT DISTINCT (SELECT jobs_active.meta ->> 'key_gate' FROM jobs_active WHERE jobs_active.id = given.id) AS gate
+        FROM unnest(%(ids)s::bigint[]) AS given (id)
+    ) AS claimed
+    CROSS JOIN LATERAL (
+        SELECT job_places.job_id
+        FROM job_places
+        WHERE job_places.gate = claimed.gate
+        ORDER BY job_places.place DESC
+        LIMIT 1
+    ) AS latest
+    JOIN job_places AS earlier ON earlier.gate = claimed.gate
+        AND earlier.job_id <> latest.job_id
+    CROSS JOIN LATERAL @try_lock_if(earlier.job_id, NOT @has_started(jobs_active)) AS job
+)
+SELECT outdated.id,
+    latest.job_name,
+    latest.tenant_id,
+    latest.payload::text AS payload,
+    latest.payload_version,
+    latest.meta::text AS meta,
+    latest.group_key
+FROM outdated
+CROSS JOIN LATERAL (
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta, job.group_key
+    FROM jobs_active AS job
+    WHERE job.id = outdated.latest_id
+    UNION ALL
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta, job.group_key
+    FROM jobs_completed AS job
+    WHERE job.id = outdated.latest_id
+        AND job.completed_at > statement_timestamp() - interval '1 minute'
+        AND job.status <> 'cancelled'
+    LIMIT 1
+) AS latest
+-- Otherwise a blocked job would be unblocked, claimed, and end up here again.
+WHERE (latest.payload, coalesce(latest.meta ->> 'key_order', '')) <> (
+    SELECT jobs_active.payload, coalesce(jobs_active.meta ->> 'key_order', '')
+    FROM jobs_active
+    WHERE jobs_active.id = outdated.id
+)
+
+
+-- keys/find_next_runs: find the unfinished next runs that the handlers of some unfinished jobs have enqueued.
+--
+-- ids  bigint[]
+--
+-- Returns `id` of each next run, and the `previous_id`.
+-- Index   jobs_active_pkey, job_places_pkey
+SELECT next_run.id, job.id AS previous_id
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+JOIN jobs_active AS job ON @has_id(job, wanted.id)
+CROSS JOIN LATERAL @next_runs(job) AS next_run
+
+
+-- keys/take_keys: take the keys that are free, for a period each.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]      of the same length, as all that follow
+-- idempotency_keys  text[]      no key of a tenant and name twice
+-- periods           interval[]
+-- released          bigint[]    jobs that hold no key any more, whatever its period says
+--
+-- Reads before it writes, so finding a key taken needs no lock and never waits for another reader. Taking
+-- a free key waits for an open transaction that has just taken it.
+--
+-- Returns `position` (from 1) of each key; `job_id` of its holder and, if that has finished, `taken_at`;
+-- or nulls if the caller got it. A key is missing if another session took it meanwhile: try again.
+-- Locks   the rows of job_keys that it takes, in the order of their keys, until commit.
+-- Index   job_keys_pkey, jobs_active_idempotency
+WITH wanted AS MATERIALIZED (
+    SELECT given.tenant_id,
+        given.job_name,
+        given.idempotency_key,
+        given.period,
+        given.position
+    FROM unnest(
+        %(tenant_ids)s::bigint[],
+        %(job_names)s::text[],
+        %(idempotency_keys)s::text[],
+        %(periods)s::interval[]
+    ) WITH ORDINALITY AS given (tenant_id, job_name, idempotency_key, period, position)
+),
+held AS MATERIALIZED (
+    SELECT wanted.position,
+        holder.job_id,
+        holder.taken_at
+    FROM wanted
+    CROSS JOIN LATERAL (
+        SELECT unfinished.id AS job_id,
+            NULL::timestamptz AS taken_at
+        FROM @indexed_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS unfinished
+        UNION ALL
+        SELECT period.job_id,
+            period.taken_at
+        FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS period
+        WHERE period.job_id <> ALL (%(released)s::bigint[])
+        LIMIT 1
+    ) AS holder
+),
+taken AS (
+    INSERT INTO job_keys AS kept (@key_columns())
+    SELECT wanted.tenant_id,
+        wanted.job_name,
+        wanted.idempotency_key,
+        0,
+        statement_timestamp(),
+        statement_timestamp() + wanted.period
+    FROM wanted
+    WHERE wanted.position NOT IN (SELECT held.position FROM held)
+    ORDER BY @key_lock_order(wanted)
+    ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE
+    SET taken_at = excluded.taken_at,
+        expires_at = excluded.expires_at
+    WHERE kept.expires_at <= statement_timestamp()
+        OR kept.job_id = ANY (%(released)s::bigint[])
+    RETURNING tenant_id,
+        job_name,
+        idempotency_key
+)
+SELECT held.position,
+    held.job_id,
+    held.taken_at
+FROM held
+UNION ALL
+SELECT wanted.position,
+    NULL,
+    NULL
+FROM taken
+JOIN wanted ON wanted.tenant_id = taken.tenant_id
+    AND wanted.job_name = taken.job_name
+    AND wanted.idempotency_key = taken.idempotency_key
+
+
+-- keys/keep_keys: record which jobs hold some keys, and until when.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]      of the same length, as all that follow
+-- idempotency_keys  text[]      no key of a tenant and name twice
+-- key_gates         text[]      to store in place of the keys; null to store the keys
+-- job_ids           bigint[]
+-- periods           interval[]  from now
+--
+-- Returns nothing.
+-- Locks   the rows of job_keys, in the order of their keys, until commit.
+-- Index   job_keys_pkey
+INSERT INTO job_keys (@key_columns())
+SELECT given.tenant_id,
+    given.job_name,
+    coalesce(given.key_gate, given.idempotency_key),
+    given.job_id,
+    statement_timestamp(),
+    statement_timestamp() + given.period
+FROM unnest(
+    %(tenant_ids)s::bigint[],
+    %(job_names)s::text[],
+    %(idempotency_keys)s::text[],
+    %(key_gates)s::text[],
+    %(job_ids)s::bigint[],
+    %(periods)s::interval[]
+) AS given (tenant_id, job_name, idempotency_key, key_gate, job_id, period)
+-- Not by gate: that is a hash, which sorts differently from the keys that the caller already holds.
+ORDER BY @key_lock_order(given)
+ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE
+SET job_id = excluded.job_id,
+    taken_at = excluded.taken_at,
+    expires_at = excluded.expires_at
+
+
+-- keys/keep_debounced: record the latest job that has started for the key of each of some jobs: see successor_of.
+--
+-- ids     bigint[]  debounced jobs that are about to start
+-- period  interval  how long to keep the record
+--
+-- Returns nothing.
+-- Locks   job_keys rows, in the order of their keys, until commit. Only workers write these.
+-- Index   jobs_active_pkey, job_places_pkey, job_keys_pkey
+WITH starting AS MATERIALIZED (
+    SELECT own.tenant_id, own.job_name, own.meta ->> 'key_gate' AS gate, own.id, own.created_at, own.generation, own.meta
+    FROM jobs_active AS own
+    WHERE own.id = ANY (%(ids)s::bigint[])
+        AND @is_debounced(own)
+),
+last_in_line AS (
+    SELECT DISTINCT ON (line.gate) job.tenant_id, job.job_name, line.gate, job.id, job.started_at, job.meta
+    FROM job_places AS line
+    CROSS JOIN LATERAL (
+        SELECT one.id, one.tenant_id, one.job_name, one.started_at, one.meta FROM jobs_active AS one WHERE one.id = line.job_id LIMIT 1
+    ) AS job
+    WHERE line.gate = ANY (ARRAY(SELECT starting.gate FROM starting))
+        AND job.started_at IS NOT NULL
+    ORDER BY line.gate, line.place DESC
+)
+INSERT INTO job_keys (@key_columns())
+SELECT DISTINCT ON (known.gate) job.tenant_id, known.name, known.gate, job.id, job.taken_at, statement_timestamp() + %(period)s::interval
+FROM (
+    SELECT tenant_id, job_name, gate, id, started_at AS taken_at, meta FROM last_in_line
+    UNION ALL
+    -- A redriven job has no position, and supersedes only what is older than its enqueue.
+    SELECT tenant_id, job_name, gate, id, created_at, meta FROM starting WHERE generation > 0
+) AS job
+CROSS JOIN jsonb_each_text(coalesce(job.meta -> 'former_gates', '{}') || jsonb_build_object(job.job_name, job.gate)) AS known (name, gate)
+ORDER BY known.gate, job.taken_at DESC, job.id DESC
+ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE
+SET job_id = excluded.job_id,
+    taken_at = excluded.taken_at,
+    expires_at = excluded.expires_at
+
+
+-- keys/find_successes: which of some finished jobs have succeeded, as far as the history goes back.
+--
+-- ids    bigint[]
+-- since  timestamptz  none has finished before, so that earlier partitions are left out
+--
+-- Returns `id` of each.
+-- Index   jobs_completed_pkey
+SELECT wanted.id
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+WHERE @keeps_key(wanted.id, %(since)s::timestamptz)
+
+
+-- keys/find_by_key: find the job that a key stands for.
+--
+-- tenant_id        bigint
+-- job_name         text
+-- idempotency_key  text
+-- key_gate         text    see pgjobs_jobs_with_key
+--
+-- That is its holder, or else the newest job that shares it, or else the job of its unique_for period.
+--
+-- Returns `id`, which is null if there is none.
+-- Index   jobs_active_idempotency, jobs_active_pkey
+SELECT coalesce(
+    @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.key),
+    (
+        SELECT max(twin.id)
+        FROM pgjobs_jobs_with_key(wanted.tenant_id, wanted.job_name, wanted.key, %(key_gate)s::text) AS twin
+        WHERE @is_unfinished(twin.id)
+    ),
+    (SELECT period.job_id FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.key) AS period)
+) AS id
+FROM (VALUES (%(tenant_id)s::bigint, %(job_name)s::text, %(idempotency_key)s::text)) AS wanted (tenant_id, job_name, key)
+
+
+-- keys/prune_keys: delete up to `limit` keys whose period is over and whose job has started.
+--
+-- limit  int  at least 1
+--
+-- Returns `job_id` of each.
+-- Locks   job_keys rows, SKIP LOCKED, until commit.
+-- Index   job_keys_expiry, jobs_active_pkey
+WITH gone AS MATERIALIZED (
+    SELECT job_keys.ctid
+    FROM job_keys
+    WHERE job_keys.expires_at <= statement_timestamp()
+        AND (
+            SELECT jobs_active.id
+            FROM jobs_active
+            WHERE jobs_active.id = job_keys.job_id
+                AND (NOT @has_started(jobs_active) OR starts_with(job_keys.job_name, @need_prefix()))
+        ) IS NULL
+    ORDER BY job_keys.expires_at
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+),
+-- What keep_successors has saved for jobs that have finished since.
+outcomes AS MATERIALIZED (
+    @prune(pgjobs_batch_outcomes, pgjobs_batch_outcomes.batch_id < 0 AND NOT @is_unfinished(-pgjobs_batch_outcomes.batch_id))
+)
+DELETE FROM job_keys
+WHERE job_keys.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
+RETURNING job_keys.job_id

@@ -1,0 +1,96 @@
+"""Redrives: run jobs again that have ended without success."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from .administer import RenamedJob
+from .execute import (
+    Executor,
+    JobId,
+    fetch_row,
+    fetch_rows,
+    fetch_values,
+    run,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RedrivenJob:
+    """A dead or cancelled job.
+
+    Attributes:
+        is_redriven: False when its key is taken.
+        is_dependent: it was cancelled because of its parents.
+    """
+
+    id: JobId
+    tenant_id: int
+    queue_name: str
+    is_redriven: bool
+    is_dependent: bool
+    has_run: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RedriveCheck:
+    """A dead or cancelled job, the key that it needs, and the job that is in its way, if any."""
+
+    id: JobId
+    is_erased: bool
+    key: str | None
+    holder_id: JobId | None
+    is_superseded: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Ends:
+    """The number of redriven jobs with each outcome.
+
+    Attributes:
+        failed: jobs that failed another attempt, whether or not they will be retried.
+        dead: jobs that finished without success or were deleted.
+    """
+
+    completed: int = 0
+    failed: int = 0
+    dead: int = 0
+    unfinished: int = 0
+
+
+def redrive_jobs(
+    connection: Executor, ids: Sequence[JobId], aliases: str = "{}"
+) -> list[RedrivenJob]:
+    """Make dead and cancelled jobs pending again."""
+    params = {"ids": list(ids), "aliases": aliases}
+    return fetch_rows(connection, "administer/redrive_jobs", params, RedrivenJob)
+
+
+def check_redrives(connection: Executor, ids: Sequence[JobId], aliases: str) -> list[RedriveCheck]:
+    """Read what would keep jobs from a redrive."""
+    params = {"ids": list(ids), "aliases": aliases}
+    return fetch_rows(connection, "administer/check_redrives", params, RedriveCheck)
+
+
+def find_expiring_jobs(
+    connection: Executor, ids: Sequence[JobId], *, at: datetime | str | None
+) -> list[JobId]:
+    """Return the jobs that expire by a time."""
+    return fetch_values(connection, "administer/find_expiring_jobs", {"ids": list(ids), "at": at})
+
+
+def find_taken_keys(
+    connection: Executor, jobs: Sequence[RenamedJob], *, name: str, aliases: str
+) -> dict[JobId, bool]:
+    """Return whether each refused job is superseded."""
+    ids, keys = [job.id for job in jobs], [job.idempotency_key for job in jobs]
+    params = {"ids": ids, "keys": keys, "job_name": name, "aliases": aliases}
+    return dict(run(connection, "administer/find_taken_keys", params))
+
+
+def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
+    """Count the outcomes of redriven jobs."""
+    params = {"ids": list(ids), "since": since}
+    return fetch_row(connection, "administer/count_redrive_outcomes", params, Ends)

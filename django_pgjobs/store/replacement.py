@@ -1,0 +1,130 @@
+"""Replace jobs that have the same key, and hand their dependencies over to the successor."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+
+from .connections.arrays import bigints
+from .enqueue import NewJob, key_gate
+from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from .keys import key_policies
+
+
+@dataclass(frozen=True, slots=True)
+class Replaced:
+    """A job that has new arguments.
+
+    Attributes:
+        queue_name: where it is pending; None if it is not.
+        gates: where other jobs may now be unblocked.
+    """
+
+    queue_name: str | None
+    gates: list[str]
+
+
+@dataclass(frozen=True, slots=True)
+class Superseded:
+    """A job that will not run again, the job that takes its place, and the gates it holds up."""
+
+    id: JobId
+    successor_id: JobId | None
+    gates: list[str]
+
+
+def list_parent_ids(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return what these jobs depend on."""
+    return fetch_values(connection, "keys/list_parent_ids", {"ids": bigints(ids)})
+
+
+def inherit_parents(
+    connection: Executor, job_id: JobId, old_ids: Iterable[JobId], parent_ids: Iterable[JobId]
+) -> list[str]:
+    """Copy dependencies to a new job; return its gate."""
+    params = {"id": job_id, "old_ids": bigints(old_ids), "parent_ids": bigints(parent_ids)}
+    return fetch_values(connection, "keys/inherit_parents", params)
+
+
+def find_followers(
+    connection: Executor, ids: Iterable[JobId], parent_ids: Iterable[JobId]
+) -> list[JobId]:
+    """Return the jobs that wait for any of the others."""
+    params = {"ids": bigints(ids), "parent_ids": bigints(parent_ids)}
+    return fetch_values(connection, "keys/find_followers", params)
+
+
+def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs without waiting; return those locked."""
+    return fetch_values(connection, "keys/lock_duplicates", {"ids": bigints(ids)})
+
+
+def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs; return those that are still unfinished."""
+    return fetch_values(connection, "keys/wait_for_duplicates", {"ids": bigints(sorted(ids))})
+
+
+def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the jobs that have just finished after starting."""
+    return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
+
+
+def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
+    """Return when jobs were cancelled or superseded."""
+    return dict(run(connection, "keys/find_cancelled", {"ids": bigints(ids)}))
+
+
+def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -> dict[int, JobId]:
+    """Map superseded jobs to their successors."""
+    params = {"ids": bigints(cancelled), "completed_at": list(cancelled.values())}
+    return dict(run(connection, "keys/find_successors", params))
+
+
+def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Remove the keys of locked jobs, and block them."""
+    execute(connection, "keys/supersede_jobs", {"ids": bigints(ids)})
+
+
+def mark_superseded(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Make the running attempts of jobs their last."""
+    execute(connection, "keys/mark_superseded", {"ids": bigints(ids)})
+
+
+def index_key(connection: Executor, job_id: JobId) -> None:
+    """Put a locked job's shared key into the unique index."""
+    execute(connection, "keys/index_key", {"id": job_id})
+
+
+def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the claimed jobs that must not start."""
+    return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
+
+
+def hand_over_dependents(
+    connection: Executor, ids: list[JobId] | None, *, has_succeeded: bool = False
+) -> list[Superseded]:
+    """Prepare superseded jobs for their end."""
+    params = {"ids": ids, "has_succeeded": has_succeeded}
+    return fetch_rows(connection, "keys/hand_over_dependents", params, Superseded)
+
+
+def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:
+    """Give new arguments to locked jobs."""
+    jobs = list(changes.values())
+    params = {
+        "ids": bigints(changes),
+        "payloads": [job.payload for job in jobs],
+        "payload_versions": [job.payload_version for job in jobs],
+        "metas": [job.meta for job in jobs],
+        "scheduled_at": [job.scheduled_at for job in jobs],
+        "delays": [job.delay for job in jobs],
+        "expires_at": [job.expires_at for job in jobs],
+        "expires_in": [job.expires_in for job in jobs],
+        "group_keys": [job.group_key for job in jobs],
+        "postpones": [job.sets_time for job in jobs],
+        "sets_expiry": [job.sets_expiry for job in jobs],
+        "at_most": [policy.at_most for policy in key_policies(jobs)],
+        "debounce_gates": [key_gate(job) if job.is_debounced else None for job in jobs],
+    }
+    return fetch_rows(connection, "keys/replace_jobs", params, Replaced)

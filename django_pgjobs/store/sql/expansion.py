@@ -1,0 +1,136 @@
+"""Expansion of SQL fragments: the rules and column lists that several statements share.
+
+A file in ``fragments/`` holds the fragments of one subject, separated by blank lines. The first
+comment line of each gives its name and parameters::
+
+    -- runs_once(job): whether a job may start only once.
+    (@job.max_attempts = 1)
+
+A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expansion is
+textual, so the planner sees the same statement as if it had been written out.
+
+The paths of ``job_columns.py`` are column lists, which a statement uses like ``*``::
+
+    @KEPT                       id, job_name, …
+    job.@KEPT                   job.id, job.job_name, …
+    job.@KEPT EXCLUDE (id)      job.job_name, …
+    @ENQUEUED_PARAMETERS        %(job_name)s::text, …
+    @ENQUEUED_ARRAYS            %(job_name_array)s::text[], …
+
+A line with ``@PART`` is repeated for each table of that kind in ``job_data.py``.
+"""
+
+from __future__ import annotations
+
+import json
+import pathlib
+import re
+from collections.abc import Iterable
+from functools import cache
+from typing import Final, NamedTuple
+
+from ...gate_names import PREFIXES
+from ...job_columns import ENQUEUED, FIRED, Path, columns_of
+from ...job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
+from ...states import SETTLE, SUSPECT_AFTER, EndReason
+
+FOLDER: Final = "fragments"
+
+_SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
+_USE: Final = re.compile(r"@(\w+)\(")
+_PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
+_PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
+_PART_LINE: Final = re.compile(r"^.*@PART\b.*\)", re.M)
+_COLUMN_LIST: Final = re.compile(
+    rf"(@?\b\w+\.|\(\w+\)\.)?@({'|'.join(Path.__members__)})\b(?: EXCLUDE \((.*?)\))?"
+)
+
+
+def _parameters(path: Path) -> str:
+    return ", ".join(f"%({column.field})s::{column.type}" for column in columns_of(path))
+
+
+def _arrays(path: Path) -> str:
+    return ", ".join(f"%({column.field}_array)s::{column.type}[]" for column in columns_of(path))
+
+
+_CONSTANTS: Final = {
+    "ENQUEUED_PARAMETERS": _parameters(ENQUEUED),
+    "ENQUEUED_ARRAYS": _arrays(ENQUEUED),
+    "FIRED_ARRAYS": _arrays(FIRED),
+    "ERASED_RESULT": f"'{json.dumps(ERASED_RESULT)}'::jsonb",
+    "FIELD_NAME": f"'^{FIELD_NAME}$'",
+    "SETTLE": f"'{SETTLE}'",
+    "SUSPECT_AFTER": str(SUSPECT_AFTER),
+    **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
+    **{f"{reason.name}_END": f"'{reason}'" for reason in EndReason},
+}
+
+
+class Fragment(NamedTuple):
+    """A piece of SQL, with the names that stand for its arguments."""
+
+    parameters: list[str]
+    body: str
+
+
+@cache
+def fragments() -> dict[str, Fragment]:
+    """Return all fragments by name."""
+    paths = pathlib.Path(__file__).with_name(FOLDER).glob("*.sql")
+    return parse_fragments(path.read_text(encoding="utf-8") for path in paths)
+
+
+def parse_fragments(sources: Iterable[str]) -> dict[str, Fragment]:
+    """Return the fragments in the texts of some files, by name."""
+    found: dict[str, Fragment] = {}
+    for block in (block for source in sources for block in source.split("\n\n")):
+        if signature := _SIGNATURE.match(block):
+            name, parameters = signature.groups()
+            if name in found:
+                raise ValueError(f"Two SQL fragments are named {name!r}. Rename one of them.")
+            found[name] = Fragment(re.findall(r"\w+", parameters), block)
+    return found
+
+
+def expand(source: str, **arguments: str) -> str:
+    """Return SQL without its comments, and with its fragments written out."""
+    values = _CONSTANTS | arguments
+    lines = [line for line in source.splitlines() if not line.lstrip().startswith("--")]
+    text = _COLUMN_LIST.sub(_list_columns, "\n".join(lines).strip())
+    text = _PART_LINE.sub(_repeat_for_parts, text)
+    text = _PARAMETER.sub(lambda name: values[name[1]], text)
+    while use := _USE.search(text):
+        parameters, body = fragments()[use[1]]
+        given, end = _read_arguments(text, use.end())
+        body = expand(body, **dict(zip(parameters, given, strict=True)))
+        line = text[: use.start()].rpartition("\n")[2]
+        indentation = line.removesuffix(line.lstrip())
+        text = text[: use.start()] + body.replace("\n", f"\n{indentation}") + text[end:]
+    return text
+
+
+def _repeat_for_parts(line: re.Match[str]) -> str:
+    return ",\n".join(line[0].replace("@PART", place.table) for place in places_of(PART))
+
+
+def _list_columns(use: re.Match[str]) -> str:
+    row, path, excluded = use.groups(default="")
+    names = [column.name for column in columns_of(Path[path])]
+    for name in re.findall(r"\w+", excluded):
+        names.remove(name)
+    return ", ".join(row + name for name in names)
+
+
+def _read_arguments(text: str, start: int) -> tuple[list[str], int]:
+    """Return the arguments that begin at ``start``, and the position after their ``)``."""
+    arguments: list[str] = []
+    depth = 0
+    for mark in _PUNCTUATION.finditer(text, start):
+        if depth == 0 and mark[0] in {",", ")"}:
+            arguments.append(text[start : mark.start()].strip())
+            start = mark.end()
+            if mark[0] == ")":
+                return list(filter(None, arguments)), start
+        depth += (mark[0] in {"(", "["}) - (mark[0] in {")", "]"})
+    raise ValueError(f"A fragment's arguments are not closed: {text[start:]}")

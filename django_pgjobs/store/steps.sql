@@ -1,0 +1,652 @@
+-- steps/read_steps: read what the earlier attempts of a job have recorded.
+--
+-- job_id  bigint
+--
+-- Run take_cursor first, which waits for a step that an earlier attempt is committing.
+--
+-- Returns the fields of store.steps.Step for each step, in the order in which they finished.
+-- Index   pgjobs_steps_pkey
+SELECT step.name,
+    step.kind,
+    step.position,
+    step.awaited_id,
+    step.timed_out,
+    step.result,
+    step.error,
+    coalesce(step.retries, 0) AS retries,
+    nullif(ARRAY(SELECT jsonb_array_elements_text(step.topics)), '{}') AS topics,
+    step.message,
+    step.deadline - statement_timestamp() AS time_left,
+    step.finished_at IS NOT NULL AS has_ended,
+    true AS is_stored
+FROM pgjobs_steps AS step
+WHERE step.job_id = %(job_id)s::bigint
+ORDER BY step.finished_at, step.position
+
+
+-- steps/save_step: record that a step has finished or failed, or that a wait is over.
+--
+-- job_id       bigint
+-- fence_token  bigint    of the attempt
+-- name         text
+-- kind         text
+-- position     int
+-- duration     interval  how long the step ran
+-- timed_out    boolean
+-- result       text      null if the step is to run again
+-- error        text
+-- retries      int
+-- backoff      interval  until its next try, or null
+-- message      text      the message that a wait has received
+--
+-- The job's cursor is the fence, as in save_cursor: the next attempt takes it over before it reads the steps, so it
+-- either waits for this transaction or makes this statement fail. A result is never overwritten.
+--
+-- Returns `cancel_requested`, `has_failures` (see reset_attempts) and `keeps_snapshot` (see hold_job), or no
+-- row if the lease is lost.
+-- Locks   the rows of job_cursors and pgjobs_steps, until commit.
+-- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey
+WITH job AS MATERIALIZED (
+    SELECT jobs_active.id,
+        jobs_active.tenant_id,
+        jobs_active.fence_token,
+        jobs_active.claims,
+        jobs_active.cancel_requested,
+        jobs_active.attempt > 1 OR jobs_active.losses > 0 AS has_failures
+    FROM jobs_active
+    WHERE jobs_active.id = %(job_id)s::bigint
+        AND jobs_active.fence_token = %(fence_token)s::bigint
+),
+owned AS (@own_cursor()),
+saved AS (
+    INSERT INTO pgjobs_steps AS step (
+        job_id, tenant_id, claim, name, kind, position, started_at, finished_at, timed_out, result, error, retries, deadline
+    )
+    SELECT job.id,
+        job.tenant_id,
+        job.claims,
+        %(name)s::text,
+        %(kind)s::text,
+        %(position)s::integer,
+        statement_timestamp() - %(duration)s::interval,
+        statement_timestamp(),
+        %(timed_out)s::boolean,
+        %(result)s::text,
+        %(error)s::text,
+        %(retries)s::integer,
+        statement_timestamp() + %(backoff)s::interval
+    FROM job, owned
+    ON CONFLICT (job_id, name) DO UPDATE
+    SET claim = excluded.claim,
+        finished_at = excluded.finished_at,
+        timed_out = excluded.timed_out,
+        is_watched = false,
+        result = excluded.result,
+        error = excluded.error,
+        retries = excluded.retries,
+        deadline = CASE step.kind WHEN 'step' THEN excluded.deadline ELSE step.deadline END,
+        message = %(message)s::text
+    WHERE step.result IS NULL
+        -- The attempt repeats a write whose response was lost.
+        OR (step.claim, step.result) = (excluded.claim, excluded.result)
+    RETURNING step.job_id
+)
+SELECT job.cancel_requested,
+    job.has_failures,
+    @keeps_snapshot() AS keeps_snapshot
+FROM job, saved
+
+
+-- steps/begin_wait: record that an attempt has reached a wait. Only the first one sets the deadline.
+--
+-- job_id       bigint
+-- fence_token  bigint    of the attempt; see save_step
+-- name         text
+-- kind         text      sleep, receive, job or batch
+-- position     int
+-- timeout      interval  null to wait forever, or until a time
+-- until        timestamptz
+-- topics       jsonb     the names of the messages that it waits for; null for its own name
+-- awaited_id   bigint    the job or batch, or null
+-- message      text      see store.steps.Step.follow
+-- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
+--
+-- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
+-- the lease is lost. For a receive, `unread_for` is the age of the newest unread message of any name.
+-- Locks   the rows of job_cursors and pgjobs_steps, and those of new messages, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
+WITH job AS MATERIALIZED (
+    SELECT jobs_active.id,
+        jobs_active.tenant_id,
+        jobs_active.fence_token,
+        jobs_active.claims
+    FROM jobs_active
+    WHERE jobs_active.id = %(job_id)s::bigint
+        AND jobs_active.fence_token = %(fence_token)s::bigint
+),
+owned AS (@own_cursor()),
+saved AS (
+    INSERT INTO pgjobs_steps AS step (
+        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics, message
+    )
+    SELECT job.id,
+        job.tenant_id,
+        job.claims,
+        %(name)s::text,
+        %(kind)s::text,
+        %(position)s::integer,
+        statement_timestamp(),
+        CASE
+            WHEN %(until)s::timestamptz IS NULL THEN statement_timestamp() + %(timeout)s::interval
+            ELSE greatest(%(until)s::timestamptz, statement_timestamp())
+        END,
+        %(awaited_id)s::bigint,
+        %(is_watched)s::boolean,
+        %(topics)s::jsonb,
+        %(message)s::text
+    FROM job, owned
+    ON CONFLICT (job_id, name) DO UPDATE
+    SET claim = excluded.claim,
+        finished_at = NULL,
+        topics = excluded.topics,
+        awaited_id = excluded.awaited_id,
+        message = coalesce(step.message, excluded.message),
+        is_watched = excluded.is_watched
+    WHERE step.result IS NULL
+    RETURNING step.deadline, step.kind, step.name, step.topics, step.message
+),
+-- This attempt sees these messages, so they need not resume the job, unless a parallel wait has just missed one.
+seen AS MATERIALIZED (
+    SELECT message.ctid
+    FROM job, saved, pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+        AND message.is_new
+        AND saved.kind = 'receive'
+        AND NOT EXISTS (
+            SELECT FROM pgjobs_steps AS other
+            WHERE other.job_id = %(job_id)s::bigint
+                AND other.claim = job.claims
+                AND other.finished_at IS NULL
+                AND @awaits(other, @topic_of(message))
+        )
+    FOR NO KEY UPDATE OF message SKIP LOCKED
+),
+marked AS (
+    UPDATE pgjobs_messages
+    SET is_new = false
+    WHERE pgjobs_messages.ctid = ANY (ARRAY(SELECT seen.ctid FROM seen))
+)
+SELECT saved.deadline - statement_timestamp() AS time_left,
+    oldest.name AS message,
+    oldest.payload,
+    (
+        SELECT statement_timestamp() - max(message.sent_at)
+        FROM pgjobs_messages AS message
+        WHERE saved.kind = 'receive'
+            AND message.job_id = %(job_id)s::bigint
+            AND message.name NOT IN (@read_messages(%(job_id)s::bigint))
+    ) AS unread_for
+FROM saved
+LEFT JOIN LATERAL (
+    SELECT message.name, message.payload
+    FROM pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+        AND message.payload IS NOT NULL
+        AND @awaits(saved, @topic_of(message))
+        -- An earlier attempt may have taken a message that it could not decrypt.
+        AND (message.name = saved.message OR message.name NOT IN (@read_messages(%(job_id)s::bigint)))
+        AND (saved.topics IS NULL OR message.sent_at <= coalesce(saved.deadline, 'infinity'))
+    ORDER BY message.position NULLS FIRST, message.sent_at
+    LIMIT 1
+) AS oldest ON true
+
+
+-- steps/reset_attempts: make the running attempt the first one, because it has finished a step.
+--
+-- job_id       bigint
+-- fence_token  bigint  of the attempt
+--
+-- A job that makes progress is not a poison pill either.
+--
+-- Returns `id`, or no row if the job's row is locked or the lease is lost.
+-- Locks   the row of jobs_active, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+UPDATE jobs_active
+SET attempt = 1,
+    losses = 0
+WHERE jobs_active.id = (
+        SELECT job.id
+        FROM jobs_active AS job
+        WHERE job.id = %(job_id)s::bigint
+            AND job.fence_token = %(fence_token)s::bigint
+        FOR NO KEY UPDATE SKIP LOCKED
+    )
+RETURNING jobs_active.id
+
+
+-- steps/is_breaker_open: check whether a circuit breaker excuses the failure of a step, as end_attempts does for a job.
+--
+-- job_id   bigint
+-- breaker  text    the job's circuit breaker, if that is a keyed one
+--
+-- Returns one boolean; no row if the job has finished.
+-- Index   jobs_active_pkey
+SELECT @is_breaker_open(job.job_name, %(breaker)s::text)
+FROM jobs_active AS job
+WHERE job.id = %(job_id)s::bigint
+
+
+-- steps/wait_for_streams: wait for the open transactions that have sent a job a later message with one of these names.
+--
+-- job_id  bigint
+-- topics  text[]
+--
+-- For the first message with a name, see close_message. The caller sets a lock timeout.
+--
+-- Returns nothing of use.
+-- Locks   one advisory lock for each name, until commit: see stream_lock.
+SELECT pg_advisory_xact_lock(@stream_lock(%(job_id)s::bigint, given.topic))
+FROM unnest(%(topics)s::text[]) AS given (topic)
+
+
+-- steps/close_message: refuse a message from now on, because its wait has timed out. An earlier message wins.
+--
+-- job_id       bigint
+-- fence_token  bigint  of the attempt
+-- name         text
+--
+-- Waits for an open transaction that has sent the message. The update changes nothing, but unlike DO NOTHING it
+-- returns a row that was committed meanwhile.
+--
+-- Returns the `payload`, which is null after a timeout; no row if the lease is lost.
+-- Locks   the row of pgjobs_messages, until commit.
+-- Index   jobs_active_pkey, pgjobs_messages_pkey
+INSERT INTO pgjobs_messages AS message (job_id, tenant_id, sent_at, is_new, name)
+SELECT jobs_active.id,
+    jobs_active.tenant_id,
+    statement_timestamp(),
+    false,
+    %(name)s::text
+FROM jobs_active
+WHERE jobs_active.id = %(job_id)s::bigint
+    AND jobs_active.fence_token = %(fence_token)s::bigint
+ON CONFLICT (job_id, name) DO UPDATE
+SET is_new = message.is_new
+RETURNING message.payload
+
+
+-- steps/check_awaited: check whether the job or batch that a job waits for is unfinished.
+--
+-- job_id      bigint  the waiting job
+-- awaited_id  bigint
+-- kind        text    job or batch
+--
+-- Returns `is_circular`: it is or contains the waiting job or one of its group. Null if nothing is unfinished.
+-- Index   jobs_active_pkey, jobs_active_batch
+WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint)
+SELECT bool_or(
+    (unfinished.id = waiter.id OR (unfinished.tenant_id, unfinished.group_key) = (waiter.tenant_id, waiter.group_key)) IS TRUE
+) AS is_circular
+FROM unfinished
+LEFT JOIN jobs_active AS waiter ON waiter.id = %(job_id)s::bigint
+
+
+-- steps/read_awaited: read the outcome of the job, or of the members of the batch, that a job waits for.
+--
+-- awaited_id  bigint
+-- kind        text    job or batch
+-- max_bytes   bigint
+--
+-- A batch includes the existing jobs that held the keys of its members, and the outcomes saved for deleted members.
+--
+-- Returns one row. `is_known`: the job or batch exists. `has_lost_results`: one was erased, or deleted without being
+-- saved. `size`: of the outcomes. `outcomes`: a JSON array of [id, name, status, result, error]; null if unfinished or
+-- too large. They are measured one by one, because building the array takes several times their size in memory.
+-- `successor_id`: the job that has superseded the awaited job. If that is unknown, its result counts as lost.
+-- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_pkey; jobs_completed_batch in every partition
+WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
+finished AS MATERIALIZED (
+    SELECT job.id, job.job_name, job.status, job.result, job.payload, @end_columns(job)
+    FROM @finished_rows(ARRAY(SELECT singles.id FROM singles)) AS job
+),
+superseded AS MATERIALIZED (
+    SELECT @cause_id(job) AS successor_id
+    FROM finished AS job
+    WHERE %(kind)s::text = 'job' AND @was_superseded(job)
+),
+found AS MATERIALIZED (
+    SELECT @reported_columns(job), %(kind)s::text = 'job' OR NOT @is_unneeded(job) AS is_reported
+    FROM finished AS job
+    UNION ALL
+    @member_outcomes((SELECT batch.id FROM batch))
+),
+ended AS MATERIALIZED (
+    SELECT DISTINCT ON (found.id) found.id, found.job_name, found.status, found.result, found.error_message, found.is_lost
+    FROM found
+    WHERE found.is_reported
+        AND NOT EXISTS (SELECT FROM unfinished)
+),
+measured AS MATERIALIZED (
+    SELECT coalesce(sum(octet_length(concat(ended.id, ended.job_name, ended.status, ended.result, ended.error_message))), 0) AS size
+    FROM ended
+)
+SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (SELECT FROM ended) AS is_known,
+    EXISTS (SELECT FROM ended WHERE ended.is_lost)
+        OR EXISTS (SELECT FROM superseded WHERE superseded.successor_id IS NULL)
+        OR EXISTS (TABLE singles EXCEPT SELECT found.id FROM found EXCEPT SELECT unfinished.id FROM unfinished) AS has_lost_results,
+    measured.size,
+    CASE WHEN measured.size <= %(max_bytes)s::bigint AND NOT EXISTS (SELECT FROM unfinished) THEN (
+        SELECT coalesce(
+            jsonb_agg(
+                jsonb_build_array(ended.id, ended.job_name, ended.status, ended.result, ended.error_message)
+                ORDER BY ended.id
+            ),
+            '[]'
+        )::text
+        FROM ended
+    ) END AS outcomes,
+    (SELECT max(superseded.successor_id) FROM superseded) AS successor_id
+FROM measured
+
+
+-- steps/find_recipient: find the unfinished job that a message is for.
+--
+-- job_id  bigint
+--
+-- Returns its `job_name` and `tenant_id`, or no row.
+-- Index   jobs_active_pkey
+SELECT jobs_active.job_name,
+    jobs_active.tenant_id
+FROM jobs_active
+WHERE jobs_active.id = %(job_id)s::bigint
+
+
+-- steps/insert_message: store a message for an unfinished job, in the sender's transaction.
+--
+-- job_id   bigint
+-- name     text    unique within the job
+-- topic    text    the name that it was sent with
+-- key      text    unique within the topic, or null
+-- payload  text
+-- limit    int     the most unread messages; concurrent senders can exceed it
+--
+-- The job's row is not locked, so that an open transaction doesn't hold up the job. The exception is a tenant that is
+-- moving to another shard: the move either takes the message along, or this statement no longer finds the job.
+-- Another is a job that could still be replaced, whose new arguments must not get the message.
+--
+-- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that races
+-- the deadline, the primary key decides: see close_message. Nobody can guess the primary key of a name's later
+-- messages, so those take a lock: see wait_for_streams.
+--
+-- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
+-- because the job `is_full`; no row if the job is not here.
+-- Locks   the new row and that lock, until commit. Waits for an open transaction that has sent the same message.
+-- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
+WITH job AS MATERIALIZED (
+    SELECT jobs_active.id,
+        jobs_active.tenant_id
+    FROM jobs_active
+    WHERE jobs_active.id = %(job_id)s::bigint
+        AND CASE
+            WHEN jobs_active.started_at IS NULL AND @key_of(jobs_active) IS NOT NULL
+                THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR SHARE)
+            WHEN EXISTS (SELECT FROM tenant_holds WHERE tenant_holds.tenant_id = jobs_active.tenant_id)
+                THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR KEY SHARE)
+            ELSE true
+        END
+),
+earlier AS MATERIALIZED (
+    SELECT coalesce(max(message.position), 0) AS position,
+        count(*) FILTER (WHERE message.name NOT IN (@read_messages(%(job_id)s::bigint))) >= %(limit)s::integer AS is_full,
+        bool_or(message.name = %(name)s::text OR (message.topic, message.key) = (%(topic)s::text, %(key)s::text))
+            IS TRUE AS is_duplicate
+    FROM pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+),
+-- A job that is full still takes the first message for its wait, or it could never get to the others.
+verdict AS MATERIALIZED (
+    SELECT earlier.is_full AND NOT earlier.is_duplicate AND NOT EXISTS (
+        SELECT FROM pgjobs_steps AS step
+        WHERE step.job_id = %(job_id)s::bigint AND step.finished_at IS NULL AND @awaits(step, %(name)s::text)
+    ) AS is_full
+    FROM earlier
+),
+sent AS (
+    INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name, payload, topic, key, position)
+    SELECT job.id, job.tenant_id, statement_timestamp(), true, %(name)s::text, %(payload)s::text,
+        %(topic)s::text, %(key)s::text, earlier.position + 1
+    FROM job, earlier, verdict
+    WHERE NOT (verdict.is_full OR earlier.is_duplicate)
+        AND NOT EXISTS (
+            SELECT FROM pgjobs_steps AS step
+            WHERE step.job_id = %(job_id)s::bigint
+                AND step.name = %(topic)s::text
+                AND step.topics IS NULL
+                AND step.message IS NULL
+                AND step.kind = 'receive'
+                AND step.deadline <= statement_timestamp()
+        )
+    ON CONFLICT DO NOTHING
+    RETURNING CASE
+        WHEN %(name)s::text <> %(topic)s::text THEN pg_advisory_xact_lock_shared(@stream_lock(job_id, %(topic)s::text))
+    END
+)
+SELECT EXISTS (SELECT FROM sent) AS is_accepted,
+    verdict.is_full
+FROM job, verdict
+
+
+-- steps/resume_jobs: make suspended jobs pending, because what they wait for has happened.
+--
+-- ids    bigint[]
+-- names  text[]    the wait of each job, or the name of a message that it receives
+--
+-- A job is left alone unless its latest attempt was suspended at that wait.
+--
+-- Returns `queue_name` of each job that is now pending.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_steps_pkey, jobs_active_pkey
+WITH locked AS MATERIALIZED (
+    SELECT job.id
+    FROM unnest(%(ids)s::bigint[], %(names)s::text[]) AS given (id, name)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = given.id
+            AND (
+                SELECT true
+                FROM pgjobs_steps AS step
+                WHERE @is_current_wait(step, jobs_active)
+                    AND (step.name = given.name OR @is_resumed_by(step, given.name))
+                LIMIT 1
+            )
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+)
+@resume(ARRAY(SELECT locked.id FROM locked))
+
+
+-- steps/review_messages: find new messages whose job is still suspended, and mark the others as no longer new.
+--
+-- limit  int  at least 1
+--
+-- A sender resumes the job itself, unless it crashes after its commit, or the job is locked or about to be suspended.
+-- So the messages of a running job stay new. For any other job, the next attempt starts after this statement's
+-- snapshot, and sees them. A message whose job was purged before the commit is deleted.
+--
+-- Returns `job_id`, `name` and `is_awaited` (pass it to resume_jobs) of each message that was examined.
+-- Locks   pgjobs_messages and jobs_active rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_messages_new, jobs_active_pkey, pgjobs_steps_pkey
+WITH found AS MATERIALIZED (
+    SELECT message.ctid,
+        message.job_id,
+        @topic_of(message) AS name,
+        (
+            SELECT EXISTS (
+                SELECT FROM pgjobs_steps AS step WHERE @is_current_wait(step, job) AND @is_resumed_by(step, @topic_of(message))
+            ) AND message.name NOT IN (
+                @read_messages(message.job_id)
+            )
+            FROM jobs_active AS job
+            WHERE job.id = message.job_id
+        ) AS is_awaited,
+        (
+            SELECT true
+            FROM jobs_active AS job
+            JOIN pgjobs_steps AS step ON @is_current_wait(step, job) AND step.kind = 'receive'
+            WHERE job.id = message.job_id AND message.name NOT IN (@read_messages(message.job_id))
+            LIMIT 1
+        ) AS is_receiving,
+        message.sent_at
+    FROM pgjobs_messages AS message
+    WHERE message.is_new
+        AND (SELECT job.status FROM jobs_active AS job WHERE job.id = message.job_id) IS DISTINCT FROM 'running'
+    ORDER BY message.job_id
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+),
+-- A wait without topics isn't resumed by other names. But a deploy may have given it topics, so its job is replayed soon.
+unexpected AS MATERIALIZED (
+    SELECT found.ctid, found.sent_at, @try_lock_if(found.job_id, @is_waiting(jobs_active)) AS locked_id
+    FROM found
+    WHERE found.is_receiving AND NOT found.is_awaited
+),
+hastened AS (
+    UPDATE jobs_active
+    SET scheduled_at = least(
+        jobs_active.scheduled_at,
+        (SELECT min(unexpected.sent_at) FROM unexpected WHERE unexpected.locked_id = jobs_active.id) + interval '10 seconds'
+    )
+    WHERE jobs_active.id = ANY (ARRAY(SELECT unexpected.locked_id FROM unexpected))
+        AND @has_status(jobs_active, 'retryable')
+),
+orphans AS MATERIALIZED (
+    SELECT found.ctid
+    FROM found
+    WHERE found.is_awaited IS NULL
+        AND found.job_id NOT IN (SELECT ended.id FROM @finished_jobs(ARRAY(SELECT job_id FROM found)) AS ended)
+),
+deleted AS (
+    DELETE FROM pgjobs_messages
+    WHERE pgjobs_messages.ctid = ANY (ARRAY(SELECT orphans.ctid FROM orphans))
+),
+reviewed AS (
+    UPDATE pgjobs_messages
+    SET is_new = false
+    WHERE pgjobs_messages.ctid = ANY (
+            ARRAY(
+                SELECT found.ctid FROM found WHERE found.is_awaited IS NOT TRUE
+                EXCEPT
+                SELECT unexpected.ctid FROM unexpected WHERE unexpected.locked_id IS NULL
+                EXCEPT
+                SELECT orphans.ctid FROM orphans
+            )
+        )
+)
+SELECT found.job_id,
+    found.name,
+    found.is_awaited IS TRUE AS is_awaited
+FROM found
+
+
+-- steps/review_waits: check whether the jobs and batches that jobs wait for have finished.
+--
+-- after  bigint  continue after this waiting job
+-- limit  int     at least 1
+--
+-- A wait is no longer watched once its job has finished or was claimed again. An attempt that reaches it renews it.
+--
+-- Returns `job_id`, `name` and `is_awaited` (it is over: pass it to resume_jobs) of each wait that was examined.
+-- Locks   pgjobs_steps rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_steps_watched, jobs_active_pkey, jobs_active_batch
+WITH found AS MATERIALIZED (
+    SELECT step.job_id,
+        step.name,
+        step.claim,
+        step.awaited_id,
+        step.claim = (SELECT job.claims FROM jobs_active AS job WHERE job.id = step.job_id) AS is_current
+    FROM pgjobs_steps AS step
+    WHERE step.is_watched
+        AND step.job_id > %(after)s::bigint
+    ORDER BY step.job_id
+    LIMIT %(limit)s::integer
+),
+outdated AS MATERIALIZED (
+    SELECT wait.ctid
+    FROM found
+    CROSS JOIN LATERAL (
+        SELECT step.ctid
+        FROM pgjobs_steps AS step
+        WHERE step.job_id = found.job_id
+            AND step.name = found.name
+            AND step.claim = found.claim
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS wait
+    WHERE found.is_current IS NOT TRUE
+),
+dropped AS (
+    UPDATE pgjobs_steps
+    SET is_watched = false
+    WHERE pgjobs_steps.ctid = ANY (ARRAY(SELECT outdated.ctid FROM outdated))
+)
+SELECT found.job_id,
+    found.name,
+    @has_finished(found.awaited_id) AS is_awaited
+FROM found
+ORDER BY found.job_id
+
+
+-- steps/rewind_steps: delete a step and all later ones, so that they run again.
+--
+-- job_id  bigint
+-- name    text
+--
+-- The messages that those steps received are deleted too, and so are their timeouts: the job waits for new ones.
+--
+-- Returns `name` of each step.
+-- Locks   the rows, until commit.
+-- Index   pgjobs_steps_pkey, pgjobs_messages_pkey
+WITH steps AS (
+    DELETE FROM pgjobs_steps AS step
+    WHERE step.job_id = %(job_id)s::bigint
+        AND step.position >= (
+            SELECT chosen.position
+            FROM pgjobs_steps AS chosen
+            WHERE chosen.job_id = %(job_id)s::bigint
+                AND chosen.name = %(name)s::text
+        )
+    RETURNING step.name,
+        step.kind,
+        step.position,
+        step.finished_at,
+        @message_of(step) AS message
+),
+-- An older checkpoint also covers work before the step, which must not be repeated.
+checkpoint AS (
+    UPDATE job_cursors
+    SET cursor = NULL
+    WHERE job_cursors.job_id = %(job_id)s::bigint
+        AND job_cursors.after_step >= (SELECT min(steps.position) FROM steps)
+),
+messages AS (
+    DELETE FROM pgjobs_messages AS message
+    USING steps
+    WHERE message.job_id = %(job_id)s::bigint
+        AND message.name = steps.message
+        AND steps.kind = 'receive'
+        AND (steps.finished_at IS NOT NULL OR message.payload IS NULL)
+)
+SELECT steps.name
+FROM steps
+
+
+-- steps/delete_steps: delete the steps, cursors, messages and output of jobs whose partition is about to be dropped.
+--
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
+-- ends_at    timestamptz
+--
+-- Returns nothing.
+-- Locks   their rows, until commit.
+WITH
+gone_@PART AS (DELETE FROM @PART USING jobs_completed AS job WHERE job.id = @PART.job_id AND @is_in_partition(job))
+SELECT
