@@ -22,7 +22,7 @@ from typing import Any, Final
 import psycopg
 
 from django_pgjobs.store.claim import tenants_walked
-from django_pgjobs.store.connections.arrays import bigints
+from django_pgjobs.store.connections.placeholders import bigints
 from django_pgjobs.store.connections.sessions import connect
 
 from .consumer import Progress, consume, make_claimer

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from .adapters import moved_modules as _moved_modules
 from .definitions.attempts.chunks import ChunkedJob
 from .definitions.attempts.context import JobContext, keep_partial_work
 from .definitions.attempts.log_filter import JobLogFilter
@@ -20,11 +21,11 @@ from .definitions.steps.waits import Message
 from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze
 from .producer.decorator import job, schedule
-from .producer.enqueued import Batch, EnqueuedJob, aget_job, aget_jobs, get_job, get_jobs
+from .producer.handles.enqueued import Batch, EnqueuedJob, aget_job, aget_jobs, get_job, get_jobs
+from .producer.handles.output import JobOutput
+from .producer.handles.step_states import StepState
 from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
 from .producer.options import EnqueueOptions
-from .producer.output import JobOutput
-from .producer.step_states import StepState
 from .states import JobStatus
 from .store.gates.dependencies import BatchProgress, EndedParent
 
@@ -73,3 +74,5 @@ __all__ = [
 ]
 
 __version__ = "0.8.0"
+
+_moved_modules.install()

@@ -86,7 +86,7 @@ def _uses_tasks() -> bool:
     if getattr(django_settings, "TASKS", None) == getattr(global_settings, "TASKS", None):
         return False
     # It imports the framework.
-    from . import compat  # noqa: PLC0415
+    from .adapters import compat  # noqa: PLC0415
 
     return compat.HAS_TASKS
 

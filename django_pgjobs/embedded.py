@@ -42,7 +42,7 @@ from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
 from .worker.options import WorkerOptions
-from .worker.run.connection_cleanup import QueryMonitor
+from .worker.run.connections.cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.startup import flush_each_line, note_embedding
 from .worker.watchdog import empty_context

@@ -11,7 +11,7 @@ from .observability.diagnosis import Diagnosis
 from .observability.scaling import read_wanted_slots
 from .observability.status.health_report import report_health
 from .parsing import Duration, parse_duration, parse_id
-from .producer.enqueued import EnqueuedJob
+from .producer.handles.enqueued import EnqueuedJob
 from .producer.jobs import Job
 from .store.monitoring.errors import ErrorGroup
 

@@ -60,7 +60,7 @@ from .definitions.gates.limits import Limit
 from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
 from .parsing import Duration
-from .producer.enqueued import EnqueuedJob
+from .producer.handles.enqueued import EnqueuedJob
 from .shards import ask_each
 
 if TYPE_CHECKING:

@@ -15,9 +15,9 @@ from django.db import Error, OperationalError, connections
 
 from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
+from .parsing.suggestions import suggest
 from .store.outages import is_unavailable
 from .store.shards.ids import FIRST_ID, find_known_ids
-from .suggestions import suggest
 
 T = TypeVar("T")
 

@@ -23,9 +23,9 @@ from django.views.decorators.http import require_safe
 from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
-from .producer.enqueued import Batch, EnqueuedJob
-from .producer.event_stream import END, aevents_of, events_of
-from .producer.following import follow_in_request
+from .producer.handles.enqueued import Batch, EnqueuedJob
+from .producer.handles.event_stream import END, aevents_of, events_of
+from .producer.handles.following import follow_in_request
 from .states import JobStatus
 from .store.execute import JobId
 

@@ -78,7 +78,7 @@ class SpareSession:
 
 def close_all_but(kept: psycopg.Connection | None) -> None:
     """Close Django's connections, except for this one if it can be reset."""
-    from django_pgjobs.producer import privileges
+    from django_pgjobs.producer.guards import privileges
 
     for wrapper in connections.all(initialized_only=True):
         is_kept = kept is not None and wrapper.connection is kept and wrapper.autocommit

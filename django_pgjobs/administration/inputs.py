@@ -16,7 +16,7 @@ from ..parsing import (
     parse_id,
     parse_ids,
 )
-from ..producer.enqueued import EnqueuedJob
+from ..producer.handles.enqueued import EnqueuedJob
 from .bulk import KINDS
 from .filters import UnfinishedFilter, UnsuccessfulFilter
 from .job_names import JobOrName

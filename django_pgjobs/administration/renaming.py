@@ -18,12 +18,12 @@ from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import AttemptError, EnqueueError
-from ..gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
-from ..producer.former_names import all_aliases
+from ..producer.keys.former_names import all_aliases
 from ..producer.options import EnqueueOptions
+from ..schema.gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..store.administer import RenamedJob
 from ..store.execute import JobId
 from ..store.redrives import find_taken_keys

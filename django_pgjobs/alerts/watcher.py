@@ -39,9 +39,9 @@ from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from .alert import Alert
 from .channels import channels_of, request
-from .couriers import Courier, start_call
 from .ledger import Ledger
 from .outages import Outages
+from .senders import Sender, start_call
 
 logger = logging.getLogger("django_pgjobs.alerts")
 
@@ -79,15 +79,15 @@ class Watcher:
         )
         self._woken = threading.Event()
         self._is_stopping = False
-        self._couriers = {
-            name: Courier(name, channel, interval=self._interval, on_end=self._woken.set)
+        self._senders = {
+            name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
             for name, channel in channels_of(settings).items()
         }
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
         #: The expiry of that process's lease, and when to give up waiting for it to change.
         self._other: tuple[datetime | None, float] = (None, 0.0)
-        self._outages = Outages(settings, self._couriers, maintains=maintains)
+        self._outages = Outages(settings, self._senders, maintains=maintains)
         self._failures = 0
         self._check_at = self._heartbeat_at = self._failed_at = 0.0
         #: When to begin trusting the list of workers. None until the database has responded.
@@ -124,17 +124,17 @@ class Watcher:
                 self._session.note_error(error)
         self._save_outages()
         deliveries = [*self._outages.ledger.deliveries, *(stored.deliveries if stored else ())]
-        for courier in self._couriers.values():
-            courier.deliver(deliveries)
+        for sender in self._senders.values():
+            sender.deliver(deliveries)
 
     def resign(self) -> None:
         """Record the last deliveries, and let another process take over at once."""
         # A worker exits when an outage outlasts its leases, and no other process would report it.
         if alerts := self._outages.report_pending():
             _log(alerts)
-            for courier in self._couriers.values():
-                courier.deliver(self._outages.ledger.deliveries)
-        wait([one.call for one in self._couriers.values() if one.call], _LAST_DELIVERY)
+            for sender in self._senders.values():
+                sender.deliver(self._outages.ledger.deliveries)
+        wait([one.call for one in self._senders.values() if one.call], _LAST_DELIVERY)
         self._save_outages()
         self._outages.close()
         if self._ledger is not None:
@@ -189,8 +189,8 @@ class Watcher:
     def _save(self, term: timedelta) -> bool:
         if self._ledger is None:
             return False
-        for courier in self._couriers.values():
-            courier.tick_off(self._ledger.deliveries)
+        for sender in self._senders.values():
+            sender.tick_off(self._ledger.deliveries)
         state = self._ledger.to_json()
         if not save_alerts(self._session.connection, state, watcher_id=self._id, term=term):
             self._ledger = None
@@ -199,8 +199,8 @@ class Watcher:
         return self._ledger is not None
 
     def _save_outages(self) -> None:
-        for courier in self._couriers.values():
-            courier.tick_off(self._outages.ledger.deliveries)
+        for sender in self._senders.values():
+            sender.tick_off(self._outages.ledger.deliveries)
         self._outages.save()
 
     def _note_failure(self, error: psycopg.Error) -> None:
@@ -244,7 +244,7 @@ class Watcher:
             interval=self._interval,
             database=self._settings.database,
         )
-        ledger.add(alerts, self._couriers, now=now)
+        ledger.add(alerts, self._senders, now=now)
         _log(alerts)
 
     def _send_heartbeat(self) -> None:

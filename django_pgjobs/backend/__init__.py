@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ..adapters.compat import HAS_TASKS
 from ..adapters.versions import explain_outdated
-from ..compat import HAS_TASKS
 
 if not HAS_TASKS:
     raise ImportError(

@@ -11,7 +11,7 @@ from django.core.checks import CheckMessage, Error
 from django.db import transaction
 from psycopg.pq import TransactionStatus
 
-from ..compat import (
+from ..adapters.compat import (
     BaseTaskBackend,
     InvalidTask,
     Task,
@@ -24,9 +24,9 @@ from ..definitions.definition import JobDefinition, queue_problems
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..producer.enqueueing import insert_one, new_job
-from ..producer.mistakes import sync_only
+from ..producer.guards.mistakes import sync_only
+from ..producer.guards.quotas import check_quotas
 from ..producer.options import EnqueueOptions, as_stored
-from ..producer.quotas import check_quotas
 from ..producer.routing import on_common_shard
 from ..store.enqueue import InsertedJob, NewJob
 from .backport import send_signal, shared_exceptions

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from .. import compat
+from ..adapters import compat
 
 
 def send_signal(name: str, sender: type, result: compat.TaskResult[..., Any]) -> None:

@@ -15,7 +15,7 @@ from django.core.signals import setting_changed
 from django.db import close_old_connections
 
 from .. import signals
-from ..compat import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
+from ..adapters.compat import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
 from ..conf import get_settings
 from ..definitions.arguments.masking import positional_names, task_parameters
 from ..definitions.arguments.payloads import encode_result

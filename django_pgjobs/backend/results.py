@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from django.conf import settings
 from django.utils import timezone
 
-from ..compat import (
+from ..adapters.compat import (
     Task,
     TaskError,
     TaskResult,

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from django.apps import apps
 
-from ..compat import Task, TaskResult, task_backends
+from ..adapters.compat import Task, TaskResult, task_backends
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 from .backport import shared_exceptions

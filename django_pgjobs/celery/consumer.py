@@ -31,10 +31,10 @@ from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
 from ..store.finish import EndedJob, Ending, Success, adopt_job, end_attempts, record_job
 from ..worker.attempts import Attempt, context_of
-from ..worker.run.deadlines import DeadlineWatch
 from ..worker.run.execution import Execution
 from ..worker.run.handler_call import sync_chain
 from ..worker.run.log_capture import LogCapture
+from ..worker.run.stopping.deadlines import DeadlineWatch
 from .lane import TASK, belongs_to_lane
 
 

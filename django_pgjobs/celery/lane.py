@@ -35,12 +35,12 @@ from ..definitions.attempts.middleware import GetResult
 from ..definitions.attempts.uids import UID
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
-from ..job_columns import ENQUEUED, fields_of
 from ..producer.brokers import connect, default_transport_options, disconnect
 from ..producer.enqueueing import enqueue_one
+from ..producer.guards.mistakes import sync_only
 from ..producer.jobs import PreparedJob
-from ..producer.mistakes import sync_only
 from ..producer.routing import on_common_shard
+from ..schema.job_columns import ENQUEUED, fields_of
 from ..store.enqueue import NewJob
 
 logger = logging.getLogger("django_pgjobs")

@@ -26,8 +26,8 @@ from ..sentry.marks import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .broker.sending import MAX_ATTEMPTS, Outgoing
 from .connections import kept_connection
-from .endings import IS_IN_THROWS, Continuation
 from .messages import stamps_of
+from .outcomes import IS_IN_THROWS, Continuation
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 

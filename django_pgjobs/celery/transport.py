@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from time import monotonic
@@ -16,18 +16,21 @@ from amqp.protocol import queue_declare_ok_t  # type: ignore[import-untyped]
 from celery.exceptions import Reject
 from django import db
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.functional import SimpleLazyObject
 from kombu import exceptions
 from kombu.transport import virtual
 
 from ..definitions.definition import queue_problems
 from ..exceptions import EnqueueError
+from ..models import JobWorker
+from ..models.workers import is_unresponsive
 from ..outcomes import Postponed
+from ..shards import ask_each
 from ..store.outages import is_unavailable
 from . import internals
 from .broker import control, revoking
 from .broker.bus_channel import BusChannel
 from .broker.options import EXCHANGES, ROUTING_EXCHANGES
-from .broker.queues import Declaration, is_served
 from .broker.sending import Outgoing
 from .broker.waiting import guard_results
 from .connections import ONE_RETRY, call_blocking, call_retrying
@@ -35,7 +38,7 @@ from .loading import add_scheme
 from .runs import hold_retry
 
 add_scheme()
-internals.add_consumer_step("django_pgjobs.celery_worker.bootstep:Leases")
+internals.add_consumer_step("django_pgjobs.celery.worker.bootstep:Leases")
 
 T = TypeVar("T")
 
@@ -263,3 +266,38 @@ class Transport(virtual.Transport):  # type: ignore[misc]
             if any(one.has_all_replies for one in self.channels) or not self._woken.wait(left):
                 raise TimeoutError
             self._woken.clear()
+
+
+# What the tables say to kombu's questions about a queue.
+
+
+class Declaration(SimpleLazyObject, Sequence[Any]):  # type: ignore[type-arg]
+    """A proxy for kombu's ``queue_declare_ok_t`` tuple, which counts the messages on first use.
+
+    Every sender declares its queues and ignores the answer. It must not have to count a backlog.
+    """
+
+    #: As with Redis. A sender's database role can't see which queues a worker serves.
+    consumer_count = 0
+
+    def __init__(self, queue: str, count: Callable[[str], int]) -> None:
+        super().__init__(lambda: queue_declare_ok_t(queue, count(queue), self.consumer_count))
+        # An assignment would be passed on to the tuple.
+        vars(self)["queue"] = queue
+
+    def __getitem__(self, index: Any) -> Any:
+        # kombu reads the name of an anonymous queue this way.
+        return self.queue if index == 0 else tuple(self)[index]
+
+    def __repr__(self) -> str:
+        return str(self)
+
+
+def is_served(queue: str) -> bool:
+    """Return whether a responsive worker serves a queue."""
+
+    def ask() -> bool:
+        workers = JobWorker.objects.exclude(is_unresponsive())
+        return any(queue in queues for queues in workers.values_list("queues", flat=True))
+
+    return any(ask_each(ask).values())

@@ -25,7 +25,7 @@ from ..definitions.attempts.middleware import find_factory
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
-from ..producer.wrappers import is_wrapped
+from ..producer.guards.wrappers import is_wrapped
 from ..shards import on_shard
 from . import commands, libraries  # noqa: F401
 

@@ -9,7 +9,7 @@ from django.core.management import get_commands
 
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
-from ..suggestions import nearest
+from ..parsing.suggestions import nearest
 
 
 @register()

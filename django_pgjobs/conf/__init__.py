@@ -17,7 +17,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.module_loading import import_string
 
 from ..parsing import ParseError, parse_integer, parse_list, short_repr
-from ..suggestions import suggest
+from ..parsing.suggestions import suggest
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
 from .values import PgJobsSettings
 

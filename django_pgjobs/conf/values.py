@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
-from ..suggestions import suggest
+from ..parsing.suggestions import suggest
 from .defaults import defaults_of
 from .reading import read_settings
 from .validation import (

@@ -13,8 +13,8 @@ from typing import Any, ClassVar, cast
 from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
 from ..parsing import convert_durations, make_plain, plain
+from ..parsing.suggestions import suggest
 from ..store.enqueue import KeyPolicy
-from ..suggestions import suggest
 from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
     check_function,

@@ -12,10 +12,10 @@ from types import ModuleType
 from typing import Final, NamedTuple
 
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
+from ..parsing.suggestions import nearest
 from ..store.breakers import DeclaredBreaker
 from ..store.gates.admission import DeclaredLimit
 from ..store.gates.hooks import DeclaredHook
-from ..suggestions import nearest
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
 from .import_paths import find_copies

@@ -1,0 +1,4 @@
+"""The maintenance process: one small service in each file, run by ``maintainer``.
+
+Unlike ``worker``, it needs only a job's row, and never runs the job's code.
+"""

@@ -15,7 +15,7 @@ from typing import Final
 import psycopg
 
 from ..conf import get_settings, get_shards
-from ..producer.unblocking import cancel_late_children
+from ..producer.gates.unblocking import cancel_late_children
 from ..states import JobStatus
 from ..store.children import (
     check_children,

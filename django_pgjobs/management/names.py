@@ -16,9 +16,9 @@ from ..models import ActiveJob, CompletedJob, CronSchedule, QueueConfig
 from ..models.job_names import JobPause
 from ..observability.database.schema import require_schema
 from ..parsing import parse_list, short_repr
+from ..parsing.suggestions import nearest, suggest
 from ..shards import on_shard, shards_in_reach
 from ..store.monitoring.queues import read_queues
-from ..suggestions import nearest, suggest
 
 T = TypeVar("T")
 

@@ -17,9 +17,9 @@ from django.core.management.base import BaseCommand, CommandError
 
 from ..models import ActiveJob, CompletedJob
 from ..parsing import parse_boolean, parse_ids, parse_list, short_repr
-from ..producer.enqueued import EnqueuedJob
+from ..parsing.suggestions import suggest
+from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import Job
-from ..suggestions import suggest
 
 #: The option under which the values that argparse has read are kept, by destination.
 _PARSED: Final = "_parsed"

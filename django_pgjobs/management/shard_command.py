@@ -19,8 +19,8 @@ from django.db import DatabaseError, OperationalError
 from ..conf import chosen_shard, get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
 from ..observability.database.schema import command_error_for, first_line
+from ..parsing.suggestions import suggest
 from ..shards import noting_outage, on_shard, shards_in_reach, split_by_shard
-from ..suggestions import suggest
 from .interaction import ask_to_confirm
 from .options import Many, Single, read_keywords, watch_repeats
 from .output import as_json, one_line

@@ -29,7 +29,7 @@ from ..worker.monkey_patches import explain_broken_threads
 from ..worker.options import WorkerOptions
 from ..worker.pools.process import start_interpreter
 from ..worker.process_changes import changing_logger, undo_with
-from ..worker.run.connection_cleanup import QueryMonitor
+from ..worker.run.connections.cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.startup import flush_each_line
 from ..worker.startup_checks import StartupChecks

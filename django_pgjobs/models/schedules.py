@@ -9,7 +9,7 @@ from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
 from ..fields import IntervalField
-from ..schedule_policies import CatchUp, Overlap
+from ..policies import CatchUp, Overlap
 from .maintained import MaintainedModel
 from .manager import AliasManager
 

@@ -12,9 +12,9 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..conf import get_connection
-from ..gate_names import BREAKER, PAUSE
 from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
+from ..schema.gate_names import BREAKER, PAUSE
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.execute import JobId

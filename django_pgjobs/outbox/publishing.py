@@ -10,10 +10,10 @@ from django.utils import timezone
 from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
 from ..parsing import from_numpy
-from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one
+from ..producer.guards.mistakes import sync_only
+from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import PreparedJob
-from ..producer.mistakes import sync_only
 from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, Target, get_target
 

@@ -16,7 +16,7 @@ from django.utils.module_loading import import_string
 from ..conf import get_settings
 from ..exceptions import EventRefused
 from ..parsing import parse_integer
-from ..suggestions import suggest
+from ..parsing.suggestions import suggest
 from .events import Event
 
 T = TypeVar("T")

@@ -33,7 +33,7 @@ from ..definitions.retries import BackoffPolicy
 from ..definitions.schedules.declaration import Schedule, ScheduleOptions, declared
 from ..exceptions import InvalidHandler, InvalidSchedule
 from ..parsing import Duration
-from ..suggestions import suggest
+from ..parsing.suggestions import suggest
 from .jobs import ContextJob, Job
 
 P = ParamSpec("P")

@@ -18,7 +18,7 @@ from ..definitions.arguments.payloads import encode_payload
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..job_columns import DECLARED, fields_of
+from ..schema.job_columns import DECLARED, fields_of
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
@@ -30,21 +30,21 @@ from ..store.enqueue import (
 )
 from ..store.execute import JobId
 from ..store.gates.admission import assign_positions
-from .enqueued import EnqueuedJob
+from .gates.links import check_members
+from .guards.mistakes import warn_if_absorbed
+from .guards.privileges import has_insert_functions
+from .guards.quotas import check_quotas
+from .guards.secrets import safeguard, safeguard_meta
+from .guards.unapplied import given_options, warn_if_dropped
+from .handles.enqueued import EnqueuedJob
 from .inserting import insert_jobs
-from .key_order import in_key_order
-from .links import check_members
+from .keys.key_order import in_key_order
+from .keys.next_runs import find_own_jobs, may_be_next_run, may_repeat_caller
+from .keys.unique import enqueue_unique, is_correction, make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
-from .mistakes import warn_if_absorbed
-from .next_runs import find_own_jobs, may_be_next_run, may_repeat_caller
 from .options import EnqueueOptions, aware
-from .privileges import has_insert_functions
-from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
-from .safeguards import safeguard, safeguard_meta
 from .tenants import default_tenant
-from .unapplied import given_options, warn_if_dropped
-from .unique import enqueue_unique, is_correction, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 from .web_requests import note_enqueue
 

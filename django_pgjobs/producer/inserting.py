@@ -16,12 +16,12 @@ from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_u
 from ..store.failures import noting_failure
 from ..store.keys import find_expired, find_sharers, release_keys, share_keys
 from ..store.replacement import wait_for_duplicates
-from .enqueued import EnqueuedJob, handle_of
-from .former_names import find_renamed, former_gates
-from .key_order import ContendedKeyError
-from .links import link_jobs
-from .next_runs import as_next_run, is_next_run
-from .succession import disown_cancelled
+from .gates.links import link_jobs
+from .handles.enqueued import EnqueuedJob, handle_of
+from .keys.former_names import find_renamed, former_gates
+from .keys.key_order import ContendedKeyError
+from .keys.next_runs import as_next_run, is_next_run
+from .keys.succession import disown_cancelled
 from .waking import wake_for
 
 logger = logging.getLogger("django_pgjobs")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from functools import update_wrapper
 from typing import (
     TYPE_CHECKING,
@@ -18,24 +19,34 @@ from typing import (
 )
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
+from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..definitions.arguments.payloads import describe_invalid_arguments
+from ..conf import get_settings
+from ..definitions.arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
-from ..exceptions import InvalidOption, InvalidPayload
+from ..exceptions import InvalidOption, InvalidPayload, JobNotFound
 from ..parsing import plain_label, short_repr
-from ..store.enqueue import NewJob
-from .batches import write_batch
-from .enqueued import Batch, EnqueuedJob
-from .enqueueing import enqueue_all, enqueue_one, new_job
-from .former_names import aliases_of
-from .lookup import find_unique
-from .mistakes import sync_only
-from .next_runs import noting_async_caller
+from ..shards import ask_for
+from ..store.children import record_needs
+from ..store.enqueue import NewJob, find_unfinished
+from ..store.gates.batches import insert_batch, keep_outsiders
+from ..store.gates.dependencies import Dependency
+from ..store.keys import find_by_key
+from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
+from .gates.links import check_members
+from .guards.mistakes import sync_only
+from .guards.unapplied import warn_unapplied
+from .handles.enqueued import Batch, EnqueuedJob, get_job
+from .keys.former_names import aliases_of
+from .keys.next_runs import noting_async_caller
+from .keys.throttle import RESERVED
+from .keys.unique import as_callback, is_throttled
 from .options import EnqueueOptions, EnqueueValues, option_for
 from .routing import on_common_shard
-from .tenants import with_tenant_of
+from .tenants import default_tenant, with_tenant_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -282,3 +293,93 @@ def _row_of(prepared: PreparedJob) -> NewJob:
 def _enqueue(job: NewJob) -> EnqueuedJob:
     # A single statement can't check a key under former names.
     return enqueue_all([job])[0] if aliases_of(job) else enqueue_one(job)
+
+
+# Write a new batch with its members and callbacks.
+
+
+def write_batch(
+    name: str, rows: Sequence[NewJob], callbacks: Sequence[tuple[NewJob, str]]
+) -> Batch:
+    """Insert all of a batch or nothing. Each callback comes with the outcome that it wants."""
+    connection = connections[get_settings().database]
+    for job_name in {row.job_name for row in rows if row.batch_id}:
+        warn_unapplied(job_name, "batch", "enqueue_batch() puts its jobs in the new batch.")
+    with transaction.atomic(using=connection.alias):
+        batch = Batch(insert_batch(connection, name=name))
+        rows = [replace(row, batch_id=batch.id, new_batch_id=batch.id) for row in rows]
+        waiting = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
+        # A callback is inserted last, but its key has to be taken in order with the members'.
+        reservations = {
+            parent: replace(row, is_reservation=True)
+            for parent, row in waiting.items()
+            if is_throttled(row, [*row.dependencies, parent])
+        }
+        enqueued = enqueue_or_find(rows, list(reservations.values()))
+        members = [one for one in enqueued[: len(rows)] if one.outcome != "missing"]
+        holders = dict(zip(reservations, enqueued[len(rows) :], strict=True))
+        # An existing job that holds a member's key is in another batch or in none.
+        others = {member.id for member in members if not member.created}
+        if outsiders := others - {member.id for member in members if member.created}:
+            keep_outsiders(connection, batch.id, outsiders)
+        for parent, row in waiting.items():
+            callback = as_callback(row, parent, (member.id for member in members))
+            if members and not outsiders:
+                callback.new_batch_id = batch.id
+            _add_callback(connection, callback, holders.get(parent))
+    return batch
+
+
+def _add_callback(
+    connection: BaseDatabaseWrapper, job: NewJob, holder: EnqueuedJob | None
+) -> None:
+    """Insert a callback unless it is a duplicate. ``holder`` is the result of its reservation."""
+    if holder and holder.id != RESERVED:
+        check_members(connection, [(holder.id, job)])
+    # An insert would wait, out of key order, for a transaction that is replacing the duplicate.
+    elif job.shared_key and not job.new_batch_id and (found := find_unfinished(connection, [job])):
+        check_members(connection, [(found[0].id, job)])
+        record_needs(connection, [(found[0].id, job.meta)])
+    else:
+        enqueue_one(job)
+
+
+# Find a job by its unique key.
+
+
+def find_unique(
+    definition: JobDefinition, options: EnqueueOptions, arguments: dict[str, Any]
+) -> EnqueuedJob | None:
+    """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
+    key, tenant = options.idempotency_key or _key_of(definition, arguments), options.tenant
+    if tenant is None:
+        tenant = default_tenant()
+
+    def find() -> EnqueuedJob | None:
+        for name in definition.names:
+            # Only the name, tenant and key matter.
+            job = NewJob(name, "", tenant, 0, "{}", 1, 1)
+            job.idempotency_key, job.key_policy = key, definition.key_policy
+            if job_id := find_by_key(connections[get_settings().database], job):
+                # A period can outlast the history of its job.
+                with suppress(JobNotFound):
+                    return get_job(job_id)
+        return None
+
+    # Any shard may have it: its queue is unknown, and its tenant may be moving.
+    return ask_for(0, find)
+
+
+def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
+    if definition.unique_by is None:
+        raise InvalidOption(
+            f"find() needs a key: declare {definition.name} with unique_by, or pass "
+            "idempotency_key to using()."
+        )
+    if arguments.keys() != set(definition.unique_by):
+        raise InvalidPayload(
+            f"find() takes the unique_by arguments of {definition.name}, which are "
+            f"{list(definition.unique_by)}, not {list(arguments)}."
+        )
+    limit = get_settings().max_stored_payload_bytes
+    return definition.unique_key_of(encode_payload(arguments, max_bytes=limit))

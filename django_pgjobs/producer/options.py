@@ -26,9 +26,9 @@ from ..parsing import (
     plain_label,
     short_repr,
 )
+from ..parsing.suggestions import SYNONYMS, suggest
 from ..store.gates.dependencies import Dependency
-from ..suggestions import SYNONYMS, suggest
-from .enqueued import Batch, EnqueuedJob
+from .handles.enqueued import Batch, EnqueuedJob
 
 MAX_KEY_BYTES: Final = 255
 

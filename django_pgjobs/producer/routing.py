@@ -12,7 +12,7 @@ from ..conf import get_settings, get_shards
 from ..exceptions import EnqueueError
 from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
-from .enqueued import EnqueuedJob
+from .handles.enqueued import EnqueuedJob
 from .tenants import default_tenant
 from .transactions import check_transactions, has_transaction
 

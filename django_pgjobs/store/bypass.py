@@ -12,7 +12,7 @@ from .job_rows import ClaimedJob
 
 
 @dataclass(frozen=True, slots=True)
-class Front:
+class NextJob:
     """The first pending job of a queue, tenant and name.
 
     ``weight`` is the tenant's, and so is the ``room`` under its cap, if it has one.
@@ -37,17 +37,17 @@ class Pick:
     priority: int | None = None
 
 
-def list_fronts(
+def list_next_jobs(
     connection: Executor, after_tenants: Mapping[str, int], *, walked: int, default_weight: int
-) -> list[Front]:
-    """Return the fronts of the queues in ``after_tenants``."""
+) -> list[NextJob]:
+    """Return the next jobs of the queues in ``after_tenants``."""
     params = {
         "queues": list(after_tenants),
         "after_tenants": list(after_tenants.values()),
         "walked": walked,
         "default_weight": default_weight,
     }
-    return fetch_rows(connection, "claim/list_fronts", params, Front)
+    return fetch_rows(connection, "claim/list_next_jobs", params, NextJob)
 
 
 def claim_jobs_by_name(

@@ -1,4 +1,4 @@
--- claim/list_fronts: find the first pending job of each job name, for some tenants of each of these queues.
+-- claim/list_next_jobs: find the first pending job of each job name, for some tenants of each of these queues.
 --
 -- queues          text[]
 -- after_tenants   bigint[]  for each queue, the tenant after which its walk starts

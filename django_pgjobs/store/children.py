@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .keys import redrivable_for
 

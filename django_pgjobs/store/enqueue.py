@@ -10,8 +10,8 @@ from hashlib import sha256
 from operator import attrgetter
 from typing import Any, Final
 
-from ..gate_names import DEBOUNCE, KEY
-from ..job_columns import ENQUEUED, columns_of
+from ..schema.gate_names import DEBOUNCE, KEY
+from ..schema.job_columns import ENQUEUED, columns_of
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
 from .execute import Executor, JobId, execute, fetch_rows, fetch_value, run

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .administer import AffectedJob
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .execute import (
     Executor,
     JobId,

@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from ..states import JobStatus, Outcome
 from .administer import Cause, cancel_jobs
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .enqueue import NewJob, params_of
 from .execute import (
     Executor,
@@ -58,7 +58,7 @@ class Ending:
         log: The handler's log, if logs are captured.
         breaker: The job's circuit breaker, if that is a keyed one.
         has_started: Whether the handler was called. None to go by the record of its start.
-        outages: JSON text that counts the job's excused attempts. See worker/run/excuses.py.
+        outages: JSON text that counts the job's free retries. See free_retries.py.
         payload: Replaces the payload of a job that runs again, like ``max_attempts``.
         runs_hook: False if the job's ``on_failure`` hook must not run.
         is_suspension: A workflow has paused, which is stored as a snooze. Unlike a snoozed job, it

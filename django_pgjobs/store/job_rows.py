@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
 
-from ..job_columns import ENQUEUED, fields_of
+from ..schema.job_columns import ENQUEUED, fields_of
 from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
 

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from ..conf import LONGEST_DURATION, get_settings
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .enqueue import KeyPolicy, NewJob, key_gate
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 

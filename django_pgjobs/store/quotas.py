@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .enqueue import NewJob
 from .execute import Executor, fetch_rows, fetch_values
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 
-from .connections.arrays import bigints
+from .connections.placeholders import bigints
 from .enqueue import NewJob, key_gate
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .keys import key_policies

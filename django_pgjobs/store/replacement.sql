@@ -81,7 +81,7 @@ CROSS JOIN LATERAL @try_lock(wanted.id) AS job
 --
 -- ids  bigint[]  ascending
 --
--- The caller holds no higher key: see producer/key_order.py.
+-- The caller holds no higher key: see producer/keys/key_order.py.
 --
 -- Returns `id` of each that is still unfinished.
 -- Locks   jobs_active rows, waiting, until commit.

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from ..job_columns import FIRED, fields_of
+from ..schema.job_columns import FIRED, fields_of
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .gates.admission import assign_positions
 from .job_rows import Firing as Firing  # noqa: PLC0414

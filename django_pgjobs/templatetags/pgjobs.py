@@ -8,7 +8,7 @@ from django import template
 from django.core.exceptions import SynchronousOnlyOperation
 
 from ..exceptions import JobNotFound, ShardUnavailable
-from ..producer.enqueued import Batch, EnqueuedJob, get_job
+from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job
 from ..producer.web_requests import has_enqueued
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 

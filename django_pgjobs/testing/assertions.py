@@ -20,10 +20,10 @@ from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import InvalidPayload
-from ..job_columns import COLUMNS, DECLARED, fields_of
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
+from ..schema.job_columns import COLUMNS, DECLARED, fields_of
 from ..shards import shards_in_reach
 
 #: The most jobs that a failure message lists.

@@ -19,7 +19,6 @@ from ..conf import get_connection, get_settings
 from ..definitions.attempts.uids import UID, microseconds_of, uid_of
 from ..definitions.registry import registry
 from ..definitions.schedules.slots import Defaults
-from ..gate_names import LIMIT
 from ..maintenance.cron.scheduler import Scheduler
 from ..models import (
     ActiveJob,
@@ -37,6 +36,7 @@ from ..models.job_names import JobPause
 from ..models.steps import JobMessage, JobStep
 from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
+from ..schema.gate_names import LIMIT
 from ..shards import ask_each, shards_in_reach
 from ..store.execute import JobId
 from ..store.maintenance.upkeep import read_clock

@@ -22,7 +22,7 @@ from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..parsing.errors import shorten
-from ..producer.enqueued import get_job
+from ..producer.handles.enqueued import get_job
 from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending

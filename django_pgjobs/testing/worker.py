@@ -51,10 +51,10 @@ from ..worker.finish.output import OutputWriter
 from ..worker.options import WorkerOptions
 from ..worker.pools.factory import new_async_execution, new_execution
 from ..worker.pools.pool import PoolGroup
-from ..worker.run.connection_cleanup import clean_connections
-from ..worker.run.deadlines import DeadlineWatch
+from ..worker.run.connections.cleanup import clean_connections
 from ..worker.run.execution import AsyncExecution, Execution
 from ..worker.run.log_capture import LogCapture
+from ..worker.run.stopping.deadlines import DeadlineWatch
 from ..worker.worker import Worker
 from .clock import count_for_quotas
 from .connections import worker_connections

@@ -1,0 +1,5 @@
+"""The worker process, which runs jobs.
+
+``claim`` takes jobs, ``pools`` gives each a slot, ``run`` calls its handler, and ``finish``
+records the outcome.
+"""

@@ -19,7 +19,7 @@ from ..definitions.attempts.context import JobContext, StopReason
 from ..definitions.attempts.lifecycle import Lifecycle
 from ..definitions.attempts.output import OutputSink
 from ..definitions.definition import JobDefinition
-from ..job_columns import CONTEXT, columns_of
+from ..schema.job_columns import CONTEXT, columns_of
 from ..states import SUSPECT_AFTER, Outcome
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId

@@ -48,8 +48,8 @@ from .finish.tally import Tally
 from .listener import Listener
 from .options import WorkerOptions
 from .pools.pool import Routing
-from .run.ends import end
-from .run.snapshots import Snapshot
+from .run.outcomes.end_attempt import end
+from .run.stacks import Snapshot
 from .unblocker import Unblocker
 
 logger = logging.getLogger("django_pgjobs.worker")

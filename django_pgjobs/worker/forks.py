@@ -30,7 +30,7 @@ from django.db.backends.signals import connection_created
 
 from ..store.connections.inherited import detach, track, tracked
 from .process_changes import undo_with
-from .run.origins import executor_processes
+from .run.stopping.origins import executor_processes
 
 #: The signals that a worker, or the web server around it, handles in order to shut down.
 _SIGNALS: Final = [

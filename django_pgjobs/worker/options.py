@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from math import ceil
+from pathlib import Path
 from typing import Final
 
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
 from .capacity import SPARE
-from .cpus import available_cpus
 from .extensions import find_extension
 from .pools.pool import pools_wanted
 
@@ -106,3 +109,40 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     listens_apart = bool(options.settings.listen and options.settings.listen_database)
     own = _OWN + _OCCASIONAL + listens_apart + maintains
     return own + sum(users[pool] for pool in wanted)
+
+
+# How many CPUs a worker may use: those of the machine, or its container's share of them.
+#
+# A CPU limit is a quota of the process's control group (cgroup), which ``os.cpu_count()`` ignores.
+
+
+def available_cpus(*, follows_limit: bool, root: Path = Path("/")) -> int:
+    """Return how many CPUs this process may use. ``root`` contains ``proc`` and ``sys``."""
+    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    limits = map(_read_limit, _cgroups(root)) if follows_limit else ()
+    return min([cpus or 1, *filter(None, limits)])
+
+
+def _cgroups(root: Path) -> Iterator[Path]:
+    """Yield the folders of this process's cgroup and its ancestors, whose limits apply too.
+
+    Only the top one may exist, because a container can have its own cgroup mounted there.
+    """
+    with suppress(OSError, ValueError):
+        for line in (root / "proc/self/cgroup").read_text(encoding="utf-8").splitlines():
+            _, controllers, name = line.split(":", 2)
+            # Version 2 has one hierarchy, without a name.
+            if not controllers or "cpu" in controllers.split(","):
+                mount = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
+                own = Path(name.lstrip("/"))
+                yield from (mount / group for group in (own, *own.parents))
+
+
+def _read_limit(cgroup: Path) -> int | None:
+    """Return a cgroup's limit, rounded up to whole CPUs. Without one, the quota is max or -1."""
+    for files in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
+        with suppress(OSError, ValueError):
+            text = " ".join((cgroup / name).read_text(encoding="ascii") for name in files)
+            quota, period = map(int, text.split())
+            return ceil(quota / period) if quota > 0 else None
+    return None

@@ -18,9 +18,10 @@ from django.db import DatabaseError, connections
 
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
-from ..definitions.pools import PROCESSES
+from ..definitions.pools import ASYNC, PROCESSES
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
+from ..store.connections.backends import read_pool_sizes
 from ..store.connections.poolers import is_direct
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.connections.stateless import is_stateless
@@ -32,11 +33,11 @@ from .options import WorkerOptions, connections_needed
 from .outages import describe
 from .pools.pool import pools_wanted
 from .role_checks import check_roles
-from .run.legacy_results import has_legacy_results
-from .run.pool_sizes import warn_of_small_pools
+from .run.outcomes.legacy_results import has_legacy_results
 from .watchdog import empty_context, run_aside
 
 logger = logging.getLogger("django_pgjobs")
+worker_logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds for which a locked table or an unresponsive server may delay the start.
 _LONGEST_CHECK: Final = 10.0
@@ -176,3 +177,24 @@ def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str
         for limit in limits
         if needed > limit.allowed - limit.in_use
     ]
+
+
+# Warn at startup if Django's connection pool is too small for a worker's threads.
+
+
+def warn_of_small_pools(options: WorkerOptions, registry: Registry) -> None:
+    """Log a warning for each connection pool with fewer connections than handler threads."""
+    # A child process has a connection pool of its own, and runs one job at a time.
+    threads = options.concurrency + options.spare_threads
+    if ASYNC in pools_wanted(registry, options.pool):
+        threads += options.settings.async_threads
+    for alias, size in read_pool_sizes().items():
+        if size < threads:
+            worker_logger.warning(
+                "The connection pool of DATABASES[%r] has %d connections, but the worker runs "
+                "handlers in %d threads. Jobs will wait for a connection, and fail if that times "
+                "out. Raise max_size in OPTIONS['pool'], or lower the concurrency.",
+                alias,
+                size,
+                threads,
+            )

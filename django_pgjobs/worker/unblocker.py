@@ -14,8 +14,8 @@ from ..definitions.arguments.encryption import read_arguments
 from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import Registry
-from ..gate_names import LIMIT
-from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ..producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ..schema.gate_names import LIMIT
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
 from ..store.gates.unblocking import (

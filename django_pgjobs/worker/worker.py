@@ -38,9 +38,9 @@ from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .process_hooks import prepare_process
-from .run.endings import released
-from .run.ends import end
-from .run.reporting import log_aside
+from .run.outcomes.end_attempt import end
+from .run.outcomes.failures import released
+from .run.outcomes.reporting import log_aside
 from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
 
 logger = logging.getLogger("django_pgjobs.worker")

@@ -7,8 +7,8 @@ import threading
 
 from django_pgjobs import job
 from django_pgjobs.definitions.attempts.timeouts import uninterruptible
-from django_pgjobs.worker.run.connection_reuse import _idle
-from django_pgjobs.worker.run.deadlines import Alarm
+from django_pgjobs.worker.run.connections.reuse import _idle
+from django_pgjobs.worker.run.stopping.deadlines import Alarm
 
 
 @job(timeout=1, max_attempts=1)

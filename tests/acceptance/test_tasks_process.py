@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from django_pgjobs.compat import TaskResultStatus
+from django_pgjobs.adapters.compat import TaskResultStatus
 from django_pgjobs.exceptions import LeaseLost, ProcessDied
 from tests import factories
 from tests.app import tasks

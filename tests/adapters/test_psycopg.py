@@ -14,8 +14,8 @@ from django_pgjobs.adapters.psycopg import PIPELINES, REUSE, TIMEOUTS
 from django_pgjobs.management.preflight import wait_for_schema
 from django_pgjobs.store.connections.sessions import connect
 from django_pgjobs.store.connections.stateless import execute_together
-from django_pgjobs.worker.run import connection_reuse
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.connections import reuse as connection_reuse
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 
 
 def test_the_installed_version_is_as_assumed():

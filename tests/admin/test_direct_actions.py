@@ -7,7 +7,7 @@ from django import forms
 from django.contrib import admin
 from django.contrib.messages import get_messages
 
-from django_pgjobs.admin.common.repeats import SINGLE_FIELDS
+from django_pgjobs.admin.common.base import SINGLE_FIELDS
 from django_pgjobs.admin.lazy import views
 from django_pgjobs.models import ActiveJob, AuditEntry, Breaker, CompletedJob, QueueConfig
 from tests import factories

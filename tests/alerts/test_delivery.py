@@ -15,8 +15,8 @@ from django.db import connections
 from django_pgjobs import signals
 from django_pgjobs.alerts import Alert
 from django_pgjobs.alerts.channels import channels_of
-from django_pgjobs.alerts.couriers import Courier
 from django_pgjobs.alerts.ledger import Delivery
+from django_pgjobs.alerts.senders import Sender
 from django_pgjobs.alerts.watcher import Watcher, watchers_of
 from django_pgjobs.conf import PgJobsSettings, get_settings
 from django_pgjobs.observability.status.health import read_symptoms
@@ -156,12 +156,12 @@ def test_a_delivery_that_hangs_is_abandoned_and_retried():
         if len(calls) == 1:
             release.wait()
 
-    courier = Courier("email", channel, interval=timedelta(0), on_end=lambda: None, deadline=0)
+    sender = Sender("email", channel, interval=timedelta(0), on_end=lambda: None, deadline=0)
     deliveries = [Delivery(alert=ALERT, channels=["email", "webhook"])]
 
     def is_delivered():
-        courier.deliver(deliveries)
-        courier.tick_off(deliveries)
+        sender.deliver(deliveries)
+        sender.tick_off(deliveries)
         return deliveries[0].channels == ["webhook"]
 
     wait_until(is_delivered, "the retry succeeds")

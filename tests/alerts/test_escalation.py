@@ -10,11 +10,11 @@ import pytest
 
 from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
-from django_pgjobs.gate_names import PAUSE
 from django_pgjobs.models import JobAttempt, JobWorker
 from django_pgjobs.observability.status.causes import capped
 from django_pgjobs.observability.status.problems import Kind, Problem
 from django_pgjobs.operations import pause, pause_job
+from django_pgjobs.schema.gate_names import PAUSE
 from tests import factories
 from tests.alerts.test_false_alarms import lose_worker
 from tests.alerts.test_ledger import INTERVAL, START

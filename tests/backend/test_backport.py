@@ -9,7 +9,7 @@ import pytest
 from asgiref.sync import async_to_sync
 from django_tasks import exceptions, signals
 
-from django_pgjobs import compat
+from django_pgjobs.adapters import compat
 from tests.app.tasks import echo as second
 from tests.app.tasks import echo_of_backport as first
 

@@ -13,17 +13,17 @@ from django.test import override_settings
 from django.utils import timezone
 
 from django_pgjobs import Cancel, enqueue
-from django_pgjobs.administration.erasure import Person, erase
-from django_pgjobs.backend import PgJobsBackend
-from django_pgjobs.backend.results import running_result
-from django_pgjobs.backend.tasks import changed
-from django_pgjobs.compat import (
+from django_pgjobs.adapters.compat import (
     InvalidTask,
     TaskResultDoesNotExist,
     TaskResultStatus,
     task_backends,
     task_enqueued,
 )
+from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.backend import PgJobsBackend
+from django_pgjobs.backend.results import running_result
+from django_pgjobs.backend.tasks import changed
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome

@@ -10,13 +10,13 @@ from django.contrib.auth.models import Group
 from django.test import override_settings
 
 from django_pgjobs import Cancel
-from django_pgjobs.backend import PgJobsBackend
-from django_pgjobs.compat import (
+from django_pgjobs.adapters.compat import (
     TaskResultStatus,
     task_enqueued,
     task_finished,
     task_started,
 )
+from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.exceptions import InvalidPayload, JobTimeout, PayloadTooLarge
 from tests.app import tasks
 from tests.fix_workers import wait_until

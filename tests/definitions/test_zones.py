@@ -16,8 +16,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from django_pgjobs.definitions.schedules.dst import change_at
-from django_pgjobs.definitions.schedules.timetables import read_timetable
+from django_pgjobs.definitions.schedules.timetables import change_at, read_timetable
 
 MINUTE, HOUR, DAY = timedelta(minutes=1), timedelta(hours=1), timedelta(days=1)
 FIRST, LAST = datetime(2025, 1, 1, tzinfo=UTC), datetime(2028, 1, 1, tzinfo=UTC)

@@ -16,8 +16,8 @@ from textwrap import indent
 from types import SimpleNamespace
 
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.run.halts import Haltable, Halted
-from django_pgjobs.worker.run.interrupts import Interrupt
+from django_pgjobs.worker.run.stopping.halts import Haltable, Halted
+from django_pgjobs.worker.run.stopping.interrupts import Interrupt
 
 #: Seconds until a handler counts as unstoppable.
 PATIENCE = 30

@@ -28,3 +28,19 @@ def test_no_module_is_longer_than_500_lines():
     ]
 
     assert [str(path) for path in modules if path.read_bytes().count(b"\n") > 500] == []
+
+
+def test_the_table_of_features_leads_to_files_that_exist():
+    page = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
+    section = page.partition("\n## Where a feature is\n")[2].partition("\n## ")[0]
+    paths = re.findall(r"`([\w/]+(?:\.py|/))`", section)
+
+    assert len(paths) > 100
+    assert [path for path in paths if not (ROOT / "django_pgjobs" / path).exists()] == []
+
+
+def test_each_package_says_what_belongs_in_it():
+    packages = set((ROOT / "django_pgjobs").rglob("__init__.py"))
+    packages.remove(ROOT / "django_pgjobs/migrations/__init__.py")
+
+    assert [str(path) for path in packages if not path.read_text().startswith('"""')] == []

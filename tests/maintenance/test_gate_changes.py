@@ -15,7 +15,7 @@ from django_pgjobs.maintenance.unblocking import gate_changes
 from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.internal import GateChange
-from django_pgjobs.producer.dependents import unblock_dependents
+from django_pgjobs.producer.gates.dependents import unblock_dependents
 from tests.app.jobs import noop
 from tests.sql.statements import FILES
 from tests.store import calls

@@ -9,7 +9,7 @@ from datetime import timedelta
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.management.liveness import LivenessReporter
-from django_pgjobs.worker.run.deadlines import Alarm
+from django_pgjobs.worker.run.stopping.deadlines import Alarm
 from django_pgjobs.worker.worker import StopReason, Worker, WorkerOptions
 from tests.fix_workers import PATIENCE, wait_until
 from tests.management.test_liveness import CHECKS

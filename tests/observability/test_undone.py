@@ -13,8 +13,8 @@ from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.observability.status import losses
 from django_pgjobs.observability.status.health import read_problems_of_tenants
+from django_pgjobs.parsing.suggestions import find_misspelled
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
-from django_pgjobs.suggestions import find_misspelled
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop

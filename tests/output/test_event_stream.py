@@ -11,7 +11,7 @@ from django.db import connection
 
 from django_pgjobs import Batch, views
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer import following
+from django_pgjobs.producer.handles import following
 from django_pgjobs.testing import run_jobs
 from tests.fix_workers import wait_until
 

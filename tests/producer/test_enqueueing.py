@@ -18,10 +18,10 @@ from django.urls import path
 from django_pgjobs import EnqueuedJob, enqueue, enqueue_many
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer import key_order
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.jobs import PreparedJob
-from django_pgjobs.producer.key_order import INSERT_AT_MOST
+from django_pgjobs.producer.keys import key_order
+from django_pgjobs.producer.keys.key_order import INSERT_AT_MOST
 from django_pgjobs.states import JobStatus
 from tests import factories
 from tests.app.jobs import add, collect, echo, noop, send

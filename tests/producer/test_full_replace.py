@@ -11,7 +11,7 @@ from django.db import connection
 from django_pgjobs import Cancel, JobContext, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer.succession import take_over
+from django_pgjobs.producer.keys.succession import take_over
 from django_pgjobs.store.keys import Duplicate
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop

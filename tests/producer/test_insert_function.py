@@ -10,7 +10,7 @@ from django.db import ProgrammingError, connection, transaction
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.migrations._sql import FOLDER, read_sql, run_script
-from django_pgjobs.producer.privileges import has_insert_functions
+from django_pgjobs.producer.guards.privileges import has_insert_functions
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert

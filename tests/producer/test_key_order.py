@@ -13,7 +13,7 @@ from django.db.models import F
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.replacement import STARTS_WITHIN
+from django_pgjobs.producer.keys.replacement import STARTS_WITHIN
 from django_pgjobs.store.administer import limit_lock_wait
 from django_pgjobs.store.enqueue import key_gate
 from django_pgjobs.store.keys import keep_latest

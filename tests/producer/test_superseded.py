@@ -12,7 +12,7 @@ from django_pgjobs import JobContext, enqueue_batch, enqueue_many, operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.producer import replacement
+from django_pgjobs.producer.keys import replacement
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, enqueued, run_jobs
 from tests.fix_database import TIMEOUT

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import psycopg
 
 from django_pgjobs.models import ActiveJob, JobAttempt, Quota
-from django_pgjobs.producer.dependents import unblock_dependents
+from django_pgjobs.producer.gates.dependents import unblock_dependents
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import administer, keys, quotas, schedules
 from django_pgjobs.store.cursors import save_cursor, take_cursor

@@ -9,9 +9,9 @@ import psycopg
 
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.definitions.schedules.slots import Defaults
-from django_pgjobs.maintenance.bloat.running_epochs import RunningEpochs
+from django_pgjobs.maintenance.bloat.epochs import RunningEpochs
 from django_pgjobs.maintenance.cron.scheduler import Scheduler
-from django_pgjobs.producer.dependents import unblock_dependents, watch
+from django_pgjobs.producer.gates.dependents import unblock_dependents, watch
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import (
     administer,

@@ -20,11 +20,11 @@ from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
 from django_pgjobs.definitions.attempts.sealing import RESULT, show_log
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EncryptionKeyMissing, UndecodablePayload
-from django_pgjobs.job_data import ERASED_RESULT
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
 from django_pgjobs.models.internal import JobDependency
-from django_pgjobs.producer.output import Position
-from django_pgjobs.producer.output_poller import _answer
+from django_pgjobs.producer.handles.following import _answer
+from django_pgjobs.producer.handles.output import Position
+from django_pgjobs.schema.job_data import ERASED_RESULT
 from django_pgjobs.store.handlers import read_receipt
 from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks

@@ -22,10 +22,10 @@ from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ResultNotStored
-from django_pgjobs.job_data import ATTEMPT, ERASED_RESULT, PART, places_of
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.internal import JobDependency
 from django_pgjobs.operations import Person, erase, purge
+from django_pgjobs.schema.job_data import ATTEMPT, ERASED_RESULT, PART, places_of
 from django_pgjobs.testing import advance, run_jobs
 from tests.app import tasks
 from tests.app.jobs import collect, echo

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 from django_pgjobs.administration.operations import purge
-from django_pgjobs.job_columns import COLUMNS
-from django_pgjobs.job_data import GATE, PLACES, TRACE, place_of, places_of
 from django_pgjobs.models.steps import JobCursor
+from django_pgjobs.schema.job_columns import COLUMNS
+from django_pgjobs.schema.job_data import GATE, PLACES, TRACE, place_of, places_of
 from django_pgjobs.store.sql import sources
 from tests import factories
 from tools.grants import our_relations

@@ -8,10 +8,10 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.job_data import PLACES
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.operations import Person, erase
+from django_pgjobs.schema.job_data import PLACES
 from django_pgjobs.testing import advance, run_jobs
 
 from .markers import HOUR, SETTINGS, plant, plant_as_operator, plant_in_celery, tables_with

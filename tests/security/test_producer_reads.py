@@ -9,7 +9,7 @@ from django.db import ProgrammingError, connection, transaction
 
 from django_pgjobs import get_job
 from django_pgjobs.models import JobAttempt
-from django_pgjobs.producer import privileges
+from django_pgjobs.producer.guards import privileges
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_shown
 from tests import factories

@@ -9,7 +9,7 @@ from django_pgjobs.admin.jobs.clone_form import CloneForm
 from django_pgjobs.administration.cron.schedule_columns import encrypted_columns
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.outbox import publish
-from django_pgjobs.producer.safeguards import _warn_once
+from django_pgjobs.producer.guards.secrets import _warn_once
 from tests.admin.conftest import url
 from tests.app.jobs import echo
 from tests.app.tasks import task

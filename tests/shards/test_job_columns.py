@@ -20,11 +20,11 @@ from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.tenant_moves import TenantMove
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.job_columns import CLAIMED, COLUMNS, INHERITED, columns_of
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.operations import clone, run_schedule
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.options import EnqueueOptions
+from django_pgjobs.schema.job_columns import CLAIMED, COLUMNS, INHERITED, columns_of
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.maintenance.upkeep import expire_jobs

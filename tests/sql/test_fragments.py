@@ -11,7 +11,7 @@ from io import StringIO
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.gate_names import PREFIXES
+from django_pgjobs.schema.gate_names import PREFIXES
 from django_pgjobs.store.sql.expansion import expand, fragments, parse_fragments
 from tools.postgres_binaries import find_binaries
 

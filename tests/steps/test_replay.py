@@ -21,7 +21,7 @@ from django_pgjobs.definitions.steps.failures import describe, rebuild
 from django_pgjobs.definitions.steps.values import FAILED
 from django_pgjobs.exceptions import EncryptionKeyMissing, EnqueueError, InvalidPayload, StepError
 from django_pgjobs.operations import Person
-from django_pgjobs.producer.messages import send_message
+from django_pgjobs.producer.handles.messages import send_message
 from django_pgjobs.store import steps as store
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import echo

@@ -18,7 +18,7 @@ from django.db import (
 
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.connections import worker_connections
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 
 
 @pytest.fixture(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.compat import TaskResultStatus
+from django_pgjobs.adapters.compat import TaskResultStatus
 from django_pgjobs.testing import (
     assert_enqueued,
     assert_not_enqueued,

@@ -15,7 +15,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.finish import Recorded
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
 from tests.fix_workers import wait_until
 from tests.invariants import check_invariants

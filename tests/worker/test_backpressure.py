@@ -13,8 +13,8 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.worker.finish.reports import ReportThread
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.log_capture import LogCapture
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.fix_workers import PATIENCE
 from tests.worker.running import run_attempt
 from tests.worker.test_execution import attempt_of

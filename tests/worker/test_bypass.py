@@ -400,7 +400,7 @@ def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
 def count_searches(worker):
     query = (
         "SELECT sum(generic_plans + custom_plans) FROM pg_prepared_statements "
-        "WHERE statement ~ 'pgjobs (list_fronts|poll_queues)'"
+        "WHERE statement ~ 'pgjobs (list_next_jobs|poll_queues)'"
     )
     return worker.feed.claimer._session.connection.execute(query).fetchone()[0]
 
@@ -429,7 +429,7 @@ def test_the_cost_does_not_grow_with_a_backlog_or_its_dead_rows(connection, held
     params = {"queues": ["default"], "after_tenants": [-1], "walked": 100, "default_weight": 1}
     params |= {"queue": "default", "worker_id": "a", "lease": timedelta(minutes=1)}
     params["picks"] = '[{"tenant_id": 0, "names": ["mail", "backfill"], "jobs": 2}]'
-    for name in ("list_fronts", "claim_jobs_by_name"):
+    for name in ("list_next_jobs", "claim_jobs_by_name"):
         query = f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement(f'claim/{name}')}"
         # The first run also reads the catalog.
         for _ in range(2):

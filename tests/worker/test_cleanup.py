@@ -7,8 +7,8 @@ import sys
 import pytest
 
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.run import interrupts
-from django_pgjobs.worker.run.halts import Halted
+from django_pgjobs.worker.run.stopping import interrupts
+from django_pgjobs.worker.run.stopping.halts import Halted
 from tests.fix_workers import PATIENCE
 from tests.interruptions.generated import Handler, find_faults
 

@@ -9,7 +9,7 @@ from django.db import connection
 from django.db.backends.signals import connection_created
 from factory.django import mute_signals
 
-from django_pgjobs.worker.run.connection_cleanup import clean_connections, close_connections
+from django_pgjobs.worker.run.connections.cleanup import clean_connections, close_connections
 
 
 @pytest.fixture

@@ -16,10 +16,10 @@ from django.db.backends.signals import connection_created
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.run import connection_cleanup
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, close_connections
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.pool_sizes import warn_of_small_pools
+from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor, close_connections
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from django_pgjobs.worker.startup_checks import warn_of_small_pools
 from tests.observability.test_doctor import findings
 from tests.worker.running import run_attempt
 from tests.worker.test_connections_needed import declaring, options

@@ -17,9 +17,9 @@ from psycopg.sql import SQL
 from psycopg.types.string import TextLoader
 
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.run import connection_reuse
-from django_pgjobs.worker.run.connection_reuse import outlasts_reset, start_reusing, stop_reusing
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.connections import reuse as connection_reuse
+from django_pgjobs.worker.run.connections.reuse import outlasts_reset, start_reusing, stop_reusing
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.chaos.proxy import Proxy
 from tests.fix_pgbouncer import session_state
 from tests.fix_workers import wait_until

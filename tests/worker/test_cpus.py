@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from django_pgjobs.worker.cpus import available_cpus
+from django_pgjobs.worker.options import available_cpus
 
 PERIOD = {"cpu/cpu.cfs_period_us": "100000"}
 

@@ -12,7 +12,7 @@ from time import monotonic
 import pytest
 
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.run.deadlines import Alarm, Deadline, DeadlineWatch
+from django_pgjobs.worker.run.stopping.deadlines import Alarm, Deadline, DeadlineWatch
 
 
 @pytest.fixture

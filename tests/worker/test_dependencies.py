@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
-from django_pgjobs.producer.after_commit import unblock_after_commit
+from django_pgjobs.producer.gates.after_commit import unblock_after_commit
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.maintenance.upkeep import read_clock

@@ -24,8 +24,8 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import EndedJob, Ending, Success
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.run import connection_cleanup
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 from tests.worker.running import run_attempt, success_of
 

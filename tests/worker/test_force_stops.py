@@ -11,9 +11,9 @@ import pytest
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.attempts import Attempt, context_of
-from django_pgjobs.worker.pools.force_stops import ForceStops
+from django_pgjobs.worker.pools.factory import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool
-from django_pgjobs.worker.run.programs import track_programs
+from django_pgjobs.worker.run.stopping.programs import track_programs
 from tests.app.jobs import noop
 from tests.fix_workers import state_of, wait_until
 from tests.store import calls

@@ -18,9 +18,9 @@ from django_pgjobs.store.finish import Ending, end_attempts
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
-from django_pgjobs.worker.run.endings import released
-from django_pgjobs.worker.run.starts import begin
+from django_pgjobs.worker.run.execution import begin
+from django_pgjobs.worker.run.outcomes.failures import released
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
 from tests.store import calls
 from tests.worker.running import run_attempt

@@ -15,7 +15,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.running import run_attempt
 from tests.worker.test_event_loop import claimed
 

@@ -10,8 +10,8 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.worker import attempts
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.execution import Execution
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.factories import pending_job, pending_jobs, server_now
 
 from .test_bypass import new_worker as new_worker  # noqa: PLC0414

@@ -15,7 +15,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.capacity import Load
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.fix_workers import PATIENCE
 from tests.worker import test_reports
 from tests.worker.running import run_attempt

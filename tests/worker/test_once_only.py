@@ -14,7 +14,7 @@ from django_pgjobs.store.finish import Success, start_attempts
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
-from django_pgjobs.worker.run.starts import record_starts
+from django_pgjobs.worker.run.execution import record_starts
 from tests.app.jobs import noop
 from tests.store import calls
 from tests.worker.test_finisher import claim, write

@@ -13,7 +13,7 @@ from tests.fix_workers import ROOT
 PROGRAM = """
 import gc, sys, threading, time, django
 django.setup()
-from django_pgjobs.worker.run.programs import _waits_for
+from django_pgjobs.worker.run.stopping.programs import _waits_for
 from django_pgjobs.worker.run.stacks import is_inside
 from django_pgjobs.worker.watchdog import stack_of_thread
 

@@ -22,7 +22,7 @@ from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.process_runner import ProcessOptions
 from django_pgjobs.worker.pools.processes import ProcessPool
-from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.acceptance.jobs import gated_apart, grow, leave_alarm, outlive_alarm
 from tests.fix_workers import run_without_threads, wait_until
 from tests.ledger import read_ledger

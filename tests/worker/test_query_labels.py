@@ -10,7 +10,7 @@ from django.db import connections
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.store.monitoring.jobs import comment_of
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests.app.jobs import noop
 
 

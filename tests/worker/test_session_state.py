@@ -10,9 +10,9 @@ from django.db.backends.signals import connection_created
 
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
-from django_pgjobs.worker.run import connection_cleanup
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
-from django_pgjobs.worker.run.session_state import leaves_state
+from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
+from django_pgjobs.worker.run.connections.reuse import leaves_state
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.store.finish import end_attempts
 from django_pgjobs.store.maintenance.upkeep import delete_lost_workers
 from django_pgjobs.worker.attempts import Phase
-from django_pgjobs.worker.run.endings import process_died
+from django_pgjobs.worker.run.outcomes.failures import process_died
 from tests import factories
 from tests.observability.backlogs import health_of
 from tests.store import calls

@@ -13,7 +13,7 @@ from django.db.backends.signals import connection_created
 
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
+from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests import factories
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until

@@ -12,7 +12,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, Phase, context_of
-from django_pgjobs.worker.run.ends import end
+from django_pgjobs.worker.run.outcomes.end_attempt import end
 from tests.app.jobs import fail_once, noop, snooze
 from tests.store import calls
 

@@ -18,7 +18,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import lanes
 from django_pgjobs.worker.pools.lanes import MAX_ABANDONED
-from django_pgjobs.worker.run import ends
+from django_pgjobs.worker.run.outcomes import end_attempt
 from tests.fix_workers import wait_until
 from tests.worker.test_event_loop import PATIENCE, Loop
 
@@ -75,7 +75,7 @@ def cancel(loop, attempt):
 
 
 def force_stop(loop, attempt):
-    ends.end([attempt])
+    end_attempt.end([attempt])
     loop.outcomes(1)
     loop.pool.force_stop(attempt)
 

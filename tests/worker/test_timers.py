@@ -8,8 +8,7 @@ from time import monotonic
 
 import pytest
 
-from django_pgjobs.worker.run.deadlines import Alarm
-from django_pgjobs.worker.run.timers import SlotTimer
+from django_pgjobs.worker.run.stopping.deadlines import Alarm, SlotTimer
 from tests.fix_workers import PATIENCE
 from tests.worker import test_deadlines
 from tests.worker.test_execution import attempt_of

@@ -14,7 +14,7 @@ from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.contrib.admin.widgets import AdminTextInputWidget
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.db import connections, models, transaction
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse, HttpResponseBadRequest
 from django.template.response import TemplateResponse
 from django.urls import URLPattern, path
 from django.utils.text import capfirst
@@ -30,8 +30,7 @@ from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from .fields import IntegerField
 from .links import admin_url
-from .repeats import without_repeats
-from .shards import View, on_its_shard, unless_standby
+from .shards import PARAMETER, View, on_its_shard, unless_standby
 
 if TYPE_CHECKING:
     Admin = admin.ModelAdmin[Any]
@@ -45,6 +44,19 @@ BIGINT: Final = range(-(2**63), 2**63)
 
 #: PostgreSQL rejects UTC offsets of this size or more.
 _OFFSET_BELOW: Final = timedelta(hours=16)
+
+
+#: What our pages read, besides model fields and job arguments. Other names are not checked,
+#: because a project's subclass may add filters and actions that take several values.
+SINGLE_FIELDS: Final = frozenset(
+    {
+        *(PARAMETER, "id", "action", "q", "after", "before", "period", "claim", "enabled__exact"),
+        *("job", "queue", "tenant", "batch", "status", "fingerprint", "since", "until"),
+        *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
+        *("key", "value", "what", "who", "resume", "all"),
+        *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
+    }
+)
 
 
 def may_see_payloads(request: HttpRequest) -> bool:
@@ -372,3 +384,33 @@ def is_key(model: type[models.Model], text: str) -> bool:
         return is_storable(model._meta.pk.to_python(text))
     except ValidationError:
         return False
+
+
+# Reject a request that has several values for a field that takes one.
+#
+# Django would use the last value, so ``tenant=7&tenant=`` would select the jobs of every tenant.
+
+
+def without_repeats(page: admin.ModelAdmin[Any], view: View) -> View:
+    """Wrap a view so that it answers such a request with status 400 and the field's name."""
+
+    @wraps(view)
+    def checked(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        for name, values in (*request.GET.lists(), *request.POST.lists()):
+            if len(set(values)) > 1 and _is_single(page, name):
+                text = _("Send only one value for %(name)s.") % {"name": name[:100]}
+                return HttpResponseBadRequest(text, content_type="text/plain; charset=utf-8")
+        return view(request, *args, **kwargs)
+
+    return checked
+
+
+def _is_single(page: admin.ModelAdmin[Any], name: str) -> bool:
+    if name == "id":
+        # Bulk actions take the id of each selected job.
+        return page.opts.model_name not in {"activejob", "completedjob"}
+    if name == "action" and page.actions_on_bottom:
+        # Both of Django's menus are sent.
+        return False
+    is_column = any(field.name == name for field in page.opts.fields)
+    return is_column or name in SINGLE_FIELDS or name.startswith("arg-")

@@ -16,9 +16,9 @@ from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_connection
 from ...definitions.gates.keys import shared_key
-from ...gate_names import GROUP, LIMIT
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
+from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ..common.charts import Sparkline, sparkline

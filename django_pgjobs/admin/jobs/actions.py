@@ -28,7 +28,7 @@ from ...models import ActiveJob
 from ...models.jobs import BaseJob
 from ...observability.jobs.redrives import explain_refusal
 from ...observability.jobs.steps import steps_of
-from ...producer.enqueued import get_job
+from ...producer.handles.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads, reason_field
 from ..common.fields import IntegerField

@@ -17,14 +17,14 @@ from ...administration.access.tenants import tenants_of
 from ...administration.operations.cloning import options_of_copy
 from ...celery.display import as_text, readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
-from ...conf import get_connection
+from ...conf import get_connection, get_settings
 from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
 from ...definitions.arguments.masking import mask, mask_arguments
-from ...definitions.arguments.payloads import unkept_reason
+from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.sealing import CURSOR, show_log
+from ...definitions.attempts.sealing import CURSOR, RESULT, UNREADABLE, show_log
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
@@ -32,6 +32,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
+from ...producer.handles.output import JobOutput, Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.server import read_only
@@ -54,9 +55,7 @@ from .handler_state import read_handler_state
 from .headlines import headline_of, headline_of_wait, is_task_retry
 from .list_page import TITLES
 from .lists import Suspension
-from .log_notes import explain_missing_log
 from .relatives import find_schedule, link_jobs, read_relatives
-from .stored_values import show_output, show_result
 from .tables import find_visible_job, visible_jobs
 
 #: Attempts per page, counting from the newest.
@@ -384,3 +383,49 @@ def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | 
     if mask_arguments(job.job_name, arguments) != arguments or mask(options) != options:
         return None
     return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
+
+
+# Why a job's page shows no log, and which setting keeps one.
+
+
+def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt]) -> str:
+    """Return a note if the last attempt that ended has no log. ``attempts`` are oldest first."""
+    completed = (
+        job if isinstance(job, CompletedJob) and job.status == JobStatus.COMPLETED else None
+    )
+    last = completed or (attempts[-1] if attempts else None)
+    if last is None or last.log or job.status == JobStatus.RUNNING:
+        return ""
+    definition = registry.load(job.job_name)
+    own = definition and definition.keep_logs
+    kept = own or get_settings().keep_logs
+    setting = '@job(keep_logs="{}")' if own else 'PGJOBS["KEEP_LOGS"] = "{}"'
+    if kept == "none" or (kept == "failed" and completed):
+        text = _("No log was stored. To keep the log of every attempt, set %(setting)s.")
+        return text % {"setting": setting.format("all")}
+    text = _(
+        "No log was stored. %(setting)s keeps what a handler logs at or above the level in "
+        "LOGGING, which defaults to WARNING."
+    )
+    return text % {"setting": setting.format(kept)}
+
+
+# A job's result and output for its page, which has to open even if their key is missing.
+
+
+def show_result(job: CompletedJob) -> str | None:
+    """Return the result as text, or why it can't be read."""
+    if (result := RESULT.show(job.pk, job.result)) is None:
+        return None
+    try:
+        return display(decode_stored(result))
+    except UndecodablePayload:
+        return str(result)
+
+
+def show_output(job: ActiveJob | CompletedJob) -> JobOutput | dict[str, str]:
+    """Return the output, or a ``text`` that says why it can't be read."""
+    try:
+        return output_of([(job, Position())])[0]
+    except UNREADABLE as error:
+        return {"text": str(error)}

@@ -22,11 +22,19 @@ from ...observability.jobs.steps import find_waits
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
-from ..common.links import admin_url
+from ..common.links import admin_url, is_on_site
 from ..common.tenancy import shows_tenants
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
-from .bulk_buttons import bulk_buttons_for
+from ..confirmations.bulk import (
+    CANCEL,
+    MOVE,
+    PURGE_FINISHED,
+    PURGE_UNFINISHED,
+    REDRIVE,
+    RESCHEDULE,
+    BulkConfirmation,
+)
 from .columns import COLUMNS, Column, preview_of
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
@@ -53,6 +61,19 @@ TITLES: Final[dict[State | None, Any]] = {
     JobStatus.COMPLETED: gettext_lazy("Completed jobs"),
     JobStatus.DEAD: gettext_lazy("Dead jobs"),
     JobStatus.CANCELLED: gettext_lazy("Cancelled jobs"),
+}
+
+
+#: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
+_LABELS: Final = {
+    "cancel": (gettext_lazy("Cancel selected…"), gettext_lazy("Cancel all %(count)s…")),
+    "redrive": (gettext_lazy("Redrive selected…"), gettext_lazy("Redrive all %(count)s…")),
+    "reschedule": (
+        gettext_lazy("Reschedule selected…"),
+        gettext_lazy("Reschedule all %(count)s…"),
+    ),
+    "move": (gettext_lazy("Move selected…"), gettext_lazy("Move all %(count)s…")),
+    "purge": (gettext_lazy("Delete selected…"), gettext_lazy("Delete all %(count)s…")),
 }
 
 
@@ -293,3 +314,55 @@ def _order_label(request: HttpRequest, status: State | None) -> str:
     if status == JobStatus.PENDING and not shows_tenants(request):
         return str(_("in claim order for each queue"))
     return str((BY_STATUS[status] if status else ALL[0]).order_label)
+
+
+# The bulk action buttons of the job list, which lead to confirmation pages.
+
+
+@dataclass(frozen=True, slots=True)
+class BulkButtons:
+    """The two buttons of a bulk action: for the selected jobs, and for all matching jobs.
+
+    ``address_of_all`` is None if the confirmation page cannot express the list's filter.
+    """
+
+    label: str
+    address: str
+    label_of_all: str
+    address_of_all: str | None
+    is_primary: bool
+
+
+def bulk_buttons_for(
+    request: HttpRequest, status: State, wanted: JobFilter, count: str | None, offers_all: bool
+) -> Iterator[BulkButtons]:
+    """Yield the bulk actions that the user may take on jobs in a status, most likely first.
+
+    ``count`` is the formatted number of matching jobs, or None if they were not counted.
+    """
+    values, stored = wanted.values(), str(BY_STATUS[status].status)
+    model = "completedjob" if status in FINAL else "activejob"
+    for action in _actions_for(status):
+        if action.is_allowed(request) and is_on_site(request, model):
+            label, label_of_all = _LABELS[action.name]
+            yield BulkButtons(
+                str(label),
+                admin_url(request, model, action.name),
+                label_of_all % {"count": count or ""},
+                None
+                if values is None or not offers_all
+                else admin_url(request, model, action.name, status=stored, **values),
+                is_primary=action is REDRIVE,
+            )
+
+
+def _actions_for(status: State) -> tuple[BulkConfirmation, ...]:
+    if status == JobStatus.COMPLETED:
+        return ()
+    if status in FINAL:
+        return REDRIVE, PURGE_FINISHED
+    if status == JobStatus.RUNNING:
+        return (CANCEL,)
+    if status == Suspension.WAITING:
+        return CANCEL, MOVE, PURGE_UNFINISHED
+    return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

@@ -16,8 +16,8 @@ from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
 from ...observability.jobs.steps import find_wait
+from ...parsing.suggestions import nearest
 from ...states import JobStatus
-from ...suggestions import nearest
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url
 from ..common.tenant_names import tenant_in

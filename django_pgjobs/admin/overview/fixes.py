@@ -23,11 +23,11 @@ from ...administration.operations.moves import MOVE_JOB
 from ...administration.operations.rescheduling import RESCHEDULE_JOB
 from ...administration.operations.steps import MESSAGE_JOB
 from ...administration.operations.workers import MANAGE_WORKER
-from ...gate_names import BREAKER, split_gate
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.status.causes import MORE
 from ...observability.status.health import DEAD_WITHIN
 from ...observability.status.problems import Problem, Subject
+from ...schema.gate_names import BREAKER, split_gate
 from ...states import EXPIRED, JobStatus
 from ..common.links import admin_url, is_on_site
 from ..job_names.actions import PAUSE_JOB

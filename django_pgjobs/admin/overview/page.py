@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.http import HttpRequest
@@ -13,9 +13,11 @@ from django.utils.translation import gettext as _
 
 from ...administration.access.actors import Actor, may
 from ...administration.access.tenants import tenants_of, within
+from ...administration.bulk.requests import from_json
+from ...administration.filters import UnsuccessfulFilter
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
-from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...models import ActiveJob, BulkAct, CompletedJob, CronSchedule
 from ...observability.database.findings import grouped
 from ...observability.status.causes import rank
 from ...observability.status.disruptions import find_write_problem
@@ -26,8 +28,11 @@ from ...observability.status.health import (
 )
 from ...observability.status.problems import Kind, Problem
 from ...observability.status.site_problems import problems_of_locks
+from ...producer.options import aware
+from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
+from ...store.monitoring.server import read_now
 from ...store.pauses import read_job_pauses
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
@@ -40,11 +45,13 @@ from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
 from .pauses import describe_pauses
-from .redrives import Redrive, read_redrives
 
 Shown = tuple[Problem, Fix | None]
 
 _AT_MOST: Final = 5
+
+
+_REDRIVES_AT_MOST: Final = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,3 +277,64 @@ def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None)
         return NextSchedule(schedule, job)
     took = job.completed_at - job.locked_at if job.locked_at else None
     return NextSchedule(schedule, job, took, short_class(job.error_class))
+
+
+# The bulk redrives that are under way, and which problems they are already fixing.
+
+
+@dataclass(frozen=True, slots=True)
+class Redrive:
+    """An unfinished bulk redrive, as of the server's time ``now``.
+
+    Attributes:
+        url: Its progress page, or empty if the user may not open that.
+        has_all_tenants: Whether it applies to every tenant that the user sees.
+    """
+
+    action: BulkAct
+    now: datetime
+    url: str
+    has_all_tenants: bool
+
+    def covers(self, problem: Problem) -> bool:
+        """Return whether it is certain to reach all the dead jobs of a problem."""
+        wanted, asked_at = from_json(self.action.wanted), aware(self.action.asked_at)
+        if not problem.advice or problem.age is None or problem.last_age is None:
+            return False
+        return (
+            self.has_all_tenants
+            and isinstance(wanted, UnsuccessfulFilter)
+            and (wanted.status, wanted.queue, wanted.batch) == (JobStatus.DEAD.value, None, None)
+            and wanted.job in {None, problem.job_name}
+            and wanted.fingerprint in {None, problem.name}
+            and (wanted.since is None or aware(wanted.since) <= self.now - problem.age)
+            and self.now - problem.last_age < min(asked_at, aware(wanted.until or asked_at))
+        )
+
+
+def read_redrives(request: HttpRequest) -> list[Redrive]:
+    """Return the oldest unfinished redrives that the user may see."""
+    if not may(request.user, "django_pgjobs.view_completedjob"):
+        return []
+    rows, tenants = BulkAct.objects.filter(act="redrive", ended_at=None), tenants_of(request.user)
+    if tenants is not None:
+        rows = rows.filter(tenants__within=sorted(tenants)).exclude(tenants__within=[])
+    if not (actions := list(rows.order_by("pk")[:_REDRIVES_AT_MOST])):
+        return []
+    now = read_now(get_connection())
+    return [
+        Redrive(
+            one,
+            now,
+            _url_of(one, request),
+            one.tenants is None or frozenset(one.tenants) == tenants,
+        )
+        for one in actions
+    ]
+
+
+def _url_of(action: BulkAct, request: HttpRequest) -> str:
+    if not may(request.user, "django_pgjobs.view_auditentry"):
+        return ""
+    url = admin_url(request, "auditentry", "change", action.pk)
+    return with_shard(url, get_settings().database)

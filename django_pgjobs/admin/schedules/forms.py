@@ -38,7 +38,7 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 from ...parsing import ParseError, parse_time_zone
-from ...producer.safeguards import warn_of_arguments
+from ...producer.guards.secrets import warn_of_arguments
 from ..common.fields import ShortDurationField
 
 #: Maps form fields to the arguments of ScheduleOptions.

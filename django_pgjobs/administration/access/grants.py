@@ -8,8 +8,8 @@ from typing import Final
 
 from django.utils.translation import gettext as _
 
-from ...gate_names import DEBOUNCE, GROUP, KEY
 from ...migrations._sql import callable_functions
+from ...schema.gate_names import DEBOUNCE, GROUP, KEY
 from ...store.execute import Executor
 from ...store.roles import (
     Privilege,

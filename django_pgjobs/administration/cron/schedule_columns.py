@@ -22,7 +22,7 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
-from ...producer.safeguards import safeguard, warn_of_arguments
+from ...producer.guards.secrets import safeguard, warn_of_arguments
 from ...shards import ask_each, shard_for
 
 

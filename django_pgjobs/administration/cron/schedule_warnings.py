@@ -12,7 +12,7 @@ from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.mistakes import find_mistakes
 from ...models import CronSchedule
-from ...suggestions import nearest
+from ...parsing.suggestions import nearest
 
 
 def warnings_of(schedule: CronSchedule) -> list[str]:

@@ -15,7 +15,7 @@ from django.db import transaction
 
 from ... import signals
 from ...conf import get_connection
-from ...producer.unblocking import cancel_superseded, lock_children
+from ...producer.gates.unblocking import cancel_superseded, lock_children
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
 from ...store.administer import CancelledJob, Cause, cancel_jobs, keep_cancelled

@@ -19,10 +19,10 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ...job_columns import CLONED, columns_of
 from ...models.jobs import ActiveJob, CompletedJob, find_job
-from ...producer.enqueued import EnqueuedJob
+from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue_copy
+from ...schema.job_columns import CLONED, columns_of
 from ...shards import ask_for, on_shard, shard_for
 from ..access.actors import Actor, require
 from ..access.audit import record

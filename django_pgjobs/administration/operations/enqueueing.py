@@ -9,7 +9,7 @@ from django.db import transaction
 from django.utils import translation
 
 from ...exceptions import EnqueueError, OperationError
-from ...producer.enqueued import EnqueuedJob
+from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue
 from ...producer.options import EnqueueOptions
 from ...shards import on_shard, shard_for

@@ -17,8 +17,8 @@ from ...conf import get_connection
 from ...definitions.arguments.files import delete_files, select_foreign
 from ...definitions.arguments.payloads import ERASED, encode_value
 from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
-from ...job_data import ERASED_RESULT
 from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...schema.job_data import ERASED_RESULT
 from ...states import EndReason
 from ...store.administer import Cause
 from ...store.erasure import erase_attempts, erase_jobs, erase_text

@@ -12,10 +12,10 @@ from django.db import DatabaseError, transaction
 from ...conf import get_connection, get_settings
 from ...definitions.attempts.inspections import inspection_of
 from ...exceptions import LeaseLost, OperationError
-from ...gate_names import SUPERSEDED
 from ...models import ActiveJob
-from ...producer.unblocking import cancel_superseded
+from ...producer.gates.unblocking import cancel_superseded
 from ...producer.waking import wake_queues
+from ...schema.gate_names import SUPERSEDED
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
 from ...store.administer import cancel_jobs

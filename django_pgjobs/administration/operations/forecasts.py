@@ -19,7 +19,7 @@ from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
 from ...models.internal import JobDependency
 from ...models.steps import current_waits
-from ...producer.former_names import all_aliases
+from ...producer.keys.former_names import all_aliases
 from ...states import EXPIRED, JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import (

@@ -11,12 +11,12 @@ from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...gate_names import EXHAUSTED
 from ...models import Limit
 from ...models.internal import LimitUse
 from ...parsing import plain
+from ...parsing.suggestions import suggest
+from ...schema.gate_names import EXHAUSTED
 from ...store.gates.admission import declare_limits
-from ...suggestions import suggest
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..all_shards import on_shards_that_know

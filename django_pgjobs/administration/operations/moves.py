@@ -16,10 +16,10 @@ from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.definition import JobDefinition, queue_problems
 from ...exceptions import OperationError
-from ...gate_names import GROUP
 from ...models import ActiveJob, JobAttempt
-from ...producer.after_commit import unblock_after_commit
+from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
+from ...schema.gate_names import GROUP
 from ...shards import shard_for
 from ...states import JobStatus
 from ...store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs

@@ -9,7 +9,7 @@ from typing import Final
 from django.db import transaction
 
 from ...conf import get_connection
-from ...producer.unblocking import cancel_superseded
+from ...producer.gates.unblocking import cancel_superseded
 from ...store.administer import AffectedJob
 from ...store.erasure import purge_jobs
 from ...store.execute import JobId

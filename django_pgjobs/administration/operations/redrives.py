@@ -14,8 +14,8 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 from ...conf import get_connection
 from ...definitions.attempts.context import running_job
 from ...parsing import plain
-from ...producer.after_commit import unblock_after_commit
-from ...producer.former_names import all_aliases
+from ...producer.gates.after_commit import unblock_after_commit
+from ...producer.keys.former_names import all_aliases
 from ...producer.waking import wake_queues
 from ...store.administer import limit_lock_wait
 from ...store.execute import JobId

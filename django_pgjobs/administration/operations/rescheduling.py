@@ -13,7 +13,7 @@ from django.db import connections, transaction
 from ...conf import get_settings
 from ...exceptions import InvalidOption, OperationError
 from ...parsing import Duration
-from ...producer.after_commit import unblock_after_commit
+from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.options import EnqueueOptions, aware
 from ...producer.waking import wake_queues
 from ...store.administer import RescheduledJob, reschedule_jobs

@@ -18,10 +18,10 @@ from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ...models import CronSchedule
-from ...producer.former_names import all_aliases
+from ...policies import Overlap
 from ...producer.jobs import Job
+from ...producer.keys.former_names import all_aliases
 from ...producer.waking import wake_queues
-from ...schedule_policies import Overlap
 from ...shards import on_shard
 from ...store.connections.hidden_values import bound_on_server
 from ...store.enqueue import find_declaration

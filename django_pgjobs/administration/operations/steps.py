@@ -9,7 +9,7 @@ from django.db import transaction
 from ...conf import get_connection
 from ...definitions.steps.values import name_problem
 from ...exceptions import EnqueueError, OperationError
-from ...producer.messages import EncodedMessage, MessageKey, encode_message, write_message
+from ...producer.handles.messages import EncodedMessage, MessageKey, encode_message, write_message
 from ...shards import ask_for, on_shard_of
 from ...store.administer import find_chosen_jobs
 from ...store.execute import JobId

@@ -24,10 +24,10 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ...job_data import ATTEMPT, PART, place_of, places_of
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import OutputPiece
 from ...models.steps import VALUE_COLUMNS
+from ...schema.job_data import ATTEMPT, PART, place_of, places_of
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output

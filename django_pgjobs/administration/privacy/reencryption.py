@@ -39,10 +39,10 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ...job_data import PLACES
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.celery import CeleryChordPart, CeleryResult
 from ...models.steps import VALUE_COLUMNS, JobMessage
+from ...schema.job_data import PLACES
 from ...store.connections.hidden_values import bound_on_server
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards

@@ -22,7 +22,7 @@ from urllib.parse import quote
 from uuid import UUID
 
 from ...definitions.arguments.payloads import encode
-from ...job_data import FIELD_NAME
+from ...schema.job_data import FIELD_NAME
 from .spellings import spell_uuids
 from .task_formats import walk
 

@@ -24,10 +24,10 @@ from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
 from ...producer.enqueueing import insert_one, new_job
+from ...producer.guards.quotas import check_quotas
+from ...producer.guards.row_security import find_tenant_setting
+from ...producer.guards.secrets import warn_of_secret
 from ...producer.options import EnqueueOptions
-from ...producer.quotas import check_quotas
-from ...producer.row_security import find_tenant_setting
-from ...producer.safeguards import warn_of_secret
 from ...producer.tenants import default_tenant
 from ...producer.transactions import check_transactions
 from ...shards import on_shard, shard_for
@@ -37,8 +37,8 @@ from ...store.outages import failed_to_connect, is_unavailable
 from ...store.roles import set_tenant_setting
 from ..bookkeeping import connection_for_send, has_returned, joins_transaction, standing_in
 from ..connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test
-from ..endings import TaskLifecycle
 from ..messages import STAMPS, TASK_ID, read_call, stamps_of
+from ..outcomes import TaskLifecycle
 from ..secret_arguments import find_in_call
 from . import waiting
 from .options import TransportOptions

@@ -13,7 +13,7 @@ from asgiref.sync import async_to_sync
 from ...definitions.attempts.context import JobContext
 from ...exceptions import InvalidHandler, InvalidOption
 from ...parsing import Duration, ParseError, parse_duration
-from ...producer.enqueued import EnqueuedJob
+from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import Job
 
 P = ParamSpec("P")

@@ -22,7 +22,7 @@ from ...definitions.registry import Registry
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
 from ...worker.process_changes import undo_with
-from ...worker.run.connection_cleanup import close_connections
+from ...worker.run.connections.cleanup import close_connections
 from .. import internals
 from ..connections import keep_connections
 from ..moving.checks import list_worker_problems, log_problems

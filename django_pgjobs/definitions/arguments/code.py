@@ -9,7 +9,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...conf import get_settings
-from ...job_columns import DECLARED, fields_of
+from ...schema.job_columns import DECLARED, fields_of
 from ..definition import JobDefinition
 
 #: Longer calls are split over several lines.

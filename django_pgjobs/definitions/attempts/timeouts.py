@@ -1,4 +1,4 @@
-"""Timeouts, as seen by the code that they interrupt. worker/run/deadlines.py enforces them."""
+"""Timeouts, as seen by the code that they interrupt. The worker's deadlines.py enforces them."""
 
 from __future__ import annotations
 

@@ -10,8 +10,8 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
-from ...gate_names import LIMIT
 from ...parsing import make_plain, short_repr
+from ...schema.gate_names import LIMIT
 from ...store.gates.admission import DeclaredLimit
 from .keys import decoded, names_of, shared_key
 

@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
-from ...schedule_policies import CatchUp, Overlap
+from ...policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from .fields import CronError

@@ -8,7 +8,7 @@ from typing import Final
 
 from ...exceptions import InvalidSchedule
 from ...parsing import ParseError, parse_time_zone
-from ...suggestions import nearest
+from ...parsing.suggestions import nearest
 from .dialects import Translation, translate
 from .fields import FIELDS, CronError, normalize_fields
 from .intervals import read_interval

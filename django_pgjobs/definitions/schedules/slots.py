@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from ...job_columns import DECLARED, fields_of
+from ...schema.job_columns import DECLARED, fields_of
 from ...store.schedules import Firing
 from ..arguments.dict_order import KEY_ORDER, order_of
 from ..arguments.encryption import encrypted_names

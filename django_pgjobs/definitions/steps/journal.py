@@ -24,10 +24,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from asgiref.sync import sync_to_async
-from django.db import Error
+from django.db import Error, connections
 
+from ...conf import get_settings, get_shards
 from ...exceptions import JobTimeout, LeaseLost, StepError
 from ...outcomes import Cancel, Retry, Suspended, suspension_in
+from ...shards import noting_outage
+from ...store import children
 from ...store.steps import Step
 from ..attempts.errors import chain_of
 from ..attempts.output import Section
@@ -37,7 +40,6 @@ from .branches import Branches, Deferred
 from .failures import rebuild
 from .records import Records, enclosing_step
 from .values import FAILED, name_problem
-from .withdrawal import is_withdrawn
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
@@ -55,6 +57,9 @@ _TIME_MARGIN: Final = 1.5
 _PERMANENT: Final = (StepError, Suspended)
 
 _may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
+
+
+_FORWARDS_AT_MOST: Final = 1_000
 
 
 @dataclass(slots=True)
@@ -397,3 +402,27 @@ async def _deferrable(function: Callable[[], Awaitable[T]]) -> T:
     # Each call has its own task, so this needs no reset.
     _may_defer.set(True)
     return await function()
+
+
+# ``FULL_REPLACE``: a superseded workflow and its children start no further step.
+
+
+def is_withdrawn(records: Records) -> bool:
+    """Ask before each step. ``replace`` can't lock a running job's row, so no worker is told."""
+    if not get_settings().full_replace:
+        return False
+    if get_settings().shards:
+        _forward_requests(records)
+    return records.persist(lambda: children.is_withdrawn(records.connection, records.job_id))
+
+
+def _forward_requests(records: Records) -> None:
+    """Don't wait for maintenance, or the step could adopt a child of the superseded workflow."""
+    forwards = records.persist(
+        lambda: children.list_forwards(
+            records.connection, successor_id=records.job_id, limit=_FORWARDS_AT_MOST
+        )
+    )
+    for alias in get_shards().keys() - {records.connection.alias} if forwards else ():
+        with noting_outage(alias, {}):
+            children.deliver_forwards(connections[alias], forwards)

@@ -13,14 +13,31 @@ from typing import Any, Final
 
 import psycopg
 
-from ...store.maintenance.epochs import Epochs, read_epochs
+from ...store.execute import JobId
+from ...store.maintenance.epochs import (
+    Epochs,
+    find_waiting_floor,
+    list_claims,
+    list_writers,
+    move_running_epoch,
+    raise_running_epoch_low,
+    read_epochs,
+    restamp_running,
+    set_waiting_floor,
+)
 from ..service import Report
+from .horizon import Age
 from .pending_epochs import PendingEpochs
-from .running_epochs import RunningEpochs
-from .waiting_floor import NO_FLOOR, WaitingFloor
 
 #: Start a new epoch after this many claims whose dead rows vacuum cannot remove.
 CLAIMS_PER_EPOCH: Final = 8_000
+
+
+#: The floor at which the stager scans the whole index.
+NO_FLOOR: Final = 1
+
+#: Maximum number of steps to wait for transactions that may still write below a new floor.
+_MAX_STEPS: Final = 8
 
 
 @dataclass(slots=True, kw_only=True)
@@ -82,3 +99,107 @@ def _positions_of(epochs: Epochs) -> tuple[int, ...]:
         epochs.floors,
         epochs.waiting_floor,
     )
+
+
+# Epochs of running rows: there are few, so a new epoch always moves them all.
+
+
+@dataclass(slots=True, kw_only=True)
+class RunningEpochs:
+    """Starts new epochs of running rows, and moves the rows of old ones.
+
+    Tenant caps count running rows from the lowest epoch up, and would miss a row below it. So the
+    lowest epoch is only raised after every claim that may have read an older one has ended.
+    """
+
+    claims_per_epoch: int
+    _age: Age = field(default_factory=Age, init=False)
+    _claims: frozenset[str] | None = field(default=None, init=False)
+
+    def step(
+        self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
+    ) -> list[JobId]:
+        """Start an epoch if one is due, then move one batch of rows. Return their ids."""
+        newest, lowest = epochs.running_epoch, epochs.running_epoch_low
+        if self._claims is None:
+            # Another process may have left rows in any epoch.
+            self._claims = list_claims(connection)
+            lowest = 0
+        if self._age.claims(epochs) >= self.claims_per_epoch and lowest == newest:
+            newest = move_running_epoch(connection)
+            self._claims = list_claims(connection)
+            self._age.restart(epochs)
+        moved = restamp_running(connection, limit=batch_size, from_epoch=lowest)
+        if epochs.running_epoch_low < newest and len(moved) < batch_size:
+            self._claims &= list_claims(connection)
+            if not self._claims:
+                raise_running_epoch_low(connection, epoch=newest)
+        return moved
+
+
+# Waiting floor: where the stager starts its index scan while something holds back vacuum.
+
+
+@dataclass(slots=True, kw_only=True)
+class WaitingFloor:
+    """Raises the floor of waiting rows above the dead index entries that staged jobs leave.
+
+    Waiting rows are written with a time in the future, so only transactions that are already
+    writing can add a row below a time that has passed. The floor is raised once they have ended.
+    If some take too long, it is raised anyway, and lowered again when one of them ends. It is also
+    lowered when the clock has been set back, and when vacuum is no longer held back.
+    """
+
+    claims_per_epoch: int
+    _age: Age = field(default_factory=Age, init=False)
+    _check_at: int = field(init=False)
+    _wanted: int | None = field(default=None, init=False)
+    _waited: int = field(default=0, init=False)
+    _writers: frozenset[str] = field(default=frozenset(), init=False)
+    _late: frozenset[str] = field(default=frozenset(), init=False)
+
+    def __post_init__(self) -> None:
+        """Set the initial count."""
+        self._check_at = self.claims_per_epoch
+
+    @property
+    def is_rising(self) -> bool:
+        """Whether a new floor is waiting for open transactions to end."""
+        return self._wanted is not None
+
+    def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
+        """Raise or lower the floor if needed."""
+        is_pinned = self._age.is_pinned(epochs)
+        claims = self._age.claims(epochs)
+        if epochs.waiting_floor > NO_FLOOR and (
+            not is_pinned or epochs.has_future_floor or self._is_written(connection)
+        ):
+            set_waiting_floor(connection, floor=NO_FLOOR)
+            self._wanted, self._late = None, frozenset()
+            # Dead entries that remain need a new floor now: a few claims don't wake the service.
+            self._check_at = 0 if is_pinned else 1
+        elif self._wanted is not None:
+            self._raise(connection, epochs, self._wanted)
+        elif claims >= self._check_at:
+            self._wanted = find_waiting_floor(connection)
+            # List them after the scan: a transaction that both have missed writes a later time.
+            self._writers, self._waited = list_writers(connection), 0
+
+    def _is_written(self, connection: psycopg.Connection[Any]) -> bool:
+        """Return whether one of the transactions that were too slow to wait for has ended."""
+        if not self._late:
+            return False
+        before = self._late
+        self._late &= list_writers(connection)
+        return self._late != before
+
+    def _raise(self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int) -> None:
+        self._writers &= list_writers(connection)
+        self._waited += 1
+        if self._writers and self._waited < _MAX_STEPS:
+            return
+        # The transactions that have ended meanwhile may have written earlier times.
+        set_waiting_floor(connection, floor=min(floor, find_waiting_floor(connection)))
+        self._late |= self._writers
+        self._wanted, self._check_at = None, self.claims_per_epoch
+        self._age.restart(epochs)

@@ -8,11 +8,18 @@ from typing import Any, Final
 import psycopg
 
 from ...store.execute import JobId
-from ...store.maintenance.epochs import Epochs, move_epoch, raise_epoch_low, restamp_pending
+from ...store.maintenance.epochs import (
+    Epochs,
+    list_writers,
+    move_epoch,
+    prune_floors,
+    raise_epoch_low,
+    restamp_pending,
+    use_floors,
+    write_floors,
+)
 from ...store.monitoring.queues import count_pending
-from .floors import FloorWriter
 from .horizon import Age
-from .late_writers import LateWriters
 
 #: Maximum number of kept epochs. Each costs a claim one extra index probe per tenant.
 MAX_KEPT: Final = 8
@@ -20,6 +27,108 @@ MAX_KEPT: Final = 8
 #: Each additional kept epoch requires this many times as many claims as the previous one, so that
 #: there are only a few, however long the backlog grows.
 _GROWTH: Final = 4
+
+
+# Claim floors: where the live rows of each kept epoch start, so that claims skip dead entries.
+
+
+@dataclass(slots=True, kw_only=True)
+class FloorWriter:
+    """Rewrites the floors of kept epochs, often enough that claims scan few dead entries."""
+
+    claims_per_epoch: int
+    _generation: int | None = field(default=None, init=False)
+    _forget_from: int = field(default=0, init=False)
+    _count: int = field(default=0, init=False)
+    _written_at: int = field(default=0, init=False)
+    _seen: int = field(default=0, init=False)
+
+    def is_known(self, epochs: Epochs) -> bool:
+        """Return False if another process wrote the floors that claims are using."""
+        return self._generation == epochs.floors
+
+    def adopt(self, epochs: Epochs) -> None:
+        """Continue with the floors of another process."""
+        self._generation = epochs.floors
+
+    def write(self, connection: psycopg.Connection[Any], epochs: Epochs, *, epoch: int) -> None:
+        """Write the floors of all kept epochs, and keep those before ``epoch``."""
+        written = write_floors(connection, epoch=epoch)
+        self._generation = use_floors(connection, generation=written.generation)
+        self._count = written.floors
+        self._written_at = epochs.claims
+
+    def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
+        """Write the floors when they are due, and delete old ones."""
+        if epochs.kept and self._is_due(epochs):
+            self.write(connection, epochs, epoch=epochs.epoch_low)
+            prune_floors(connection, from_generation=self._forget_from)
+            self._forget_from = self._generation or 0
+        self._seen = epochs.claims
+
+    def _is_due(self, epochs: Epochs) -> bool:
+        claims = epochs.claims - self._written_at
+        # Many tenants mean many floors to write and few dead entries behind each, so wait longer.
+        if claims >= max(self.claims_per_epoch, 2 * self._count):
+            return True
+        # Write once more when claims have stopped, to drop the epochs that have become empty.
+        return claims > 0 and epochs.claims == self._seen
+
+
+# Late writers: open transactions that may still write rows into a closed epoch.
+
+
+@dataclass(slots=True)
+class _Closing:
+    """A closed epoch, and the transactions that may still write into it or into older ones."""
+
+    epoch: int
+    writers: frozenset[str]
+
+
+@dataclass(slots=True)
+class LateWriters:
+    """Finds the old epochs that may have received new rows.
+
+    An old epoch is full of dead entries and expensive to scan, so it is only scanned after the end
+    of a transaction that may have written into it.
+    """
+
+    _closings: list[_Closing] = field(default_factory=list, init=False)
+
+    def __bool__(self) -> bool:
+        return bool(self._closings)
+
+    def close(self, connection: psycopg.Connection[Any], epoch: int) -> None:
+        """Record the transactions that may still write into ``epoch``, which has just closed."""
+        writers = list_writers(connection)
+        if writers:
+            self._closings.append(_Closing(epoch=epoch, writers=writers))
+
+    def recheck(self, epoch: int) -> None:
+        """Make the next call of ``written`` return ``epoch`` unconditionally."""
+        self._closings.append(_Closing(epoch=epoch, writers=_ENDED))
+
+    def written(self, connection: psycopg.Connection[Any]) -> list[int]:
+        """Return the epochs that may have been written by transactions that have now ended."""
+        if not self._closings:
+            return []
+        writers = list_writers(connection)
+        written = []
+        for closing in self._closings:
+            remaining = closing.writers & writers
+            if remaining != closing.writers:
+                written.append(closing.epoch)
+            closing.writers = remaining
+        self._closings = [closing for closing in self._closings if closing.writers]
+        return written
+
+
+#: An id that matches no transaction, and so looks like one that has just ended.
+_ENDED: Final = frozenset({"ended"})
+
+
+# The epochs themselves.
 
 
 @dataclass(slots=True, kw_only=True)

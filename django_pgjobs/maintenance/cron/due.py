@@ -8,7 +8,7 @@ from hashlib import blake2b
 from typing import Final
 
 from ...definitions.schedules.timetables import Timetable, read_timetable
-from ...schedule_policies import ON_TIME, CatchUp, Overlap
+from ...policies import ON_TIME, CatchUp, Overlap
 from ...store.schedules import DueSchedule
 
 #: How many scheduled times can be on time at once, at one scheduled time per second.

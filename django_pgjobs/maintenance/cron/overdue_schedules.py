@@ -9,7 +9,7 @@ from typing import Any
 import psycopg
 
 from ... import signals
-from ...schedule_policies import ON_TIME
+from ...policies import ON_TIME
 from ...store.schedules import LateSchedule, list_late_schedules
 from ..service import Report
 

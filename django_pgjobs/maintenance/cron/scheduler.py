@@ -16,8 +16,8 @@ from ...definitions.declarations import apply_declaration
 from ...definitions.registry import Registry
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import InvalidSchedule
-from ...producer.former_names import all_aliases
-from ...schedule_policies import Overlap
+from ...policies import Overlap
+from ...producer.keys.former_names import all_aliases
 from ...store.administer import limit_lock_wait
 from ...store.children import record_needs
 from ...store.enqueue import find_declaration, wake_workers

@@ -9,9 +9,9 @@ from typing import Any
 
 import psycopg
 
-from ...gate_names import BATCH, JOB, LIMIT
-from ...producer.dependents import watch
-from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ...producer.gates.dependents import watch
+from ...producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.gates.dependencies import find_unsettled
 from ...store.gates.unblocking import (
     list_blocked_gates,

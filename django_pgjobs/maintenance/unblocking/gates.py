@@ -10,8 +10,8 @@ from typing import Any
 
 import psycopg
 
-from ...gate_names import BATCH, JOB, LIMIT
-from ...producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ...producer.gates.unblocking import GATES_AT_MOST, unblock_waiting
+from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...store.cursors import prune_cursors
 from ...store.enqueue import wake_workers
 from ...store.execute import JobId

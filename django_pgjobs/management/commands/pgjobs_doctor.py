@@ -18,6 +18,7 @@ from ...observability.database.doctor import INCOMPLETE, as_dict, examine, exami
 from ...observability.database.findings import Check, Finding
 from ...observability.database.schema import first_line, require_usable_schema
 from ...observability.status.disruptions import check_writes
+from ...parsing.suggestions import suggest
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.maintenance.database_state import (
     DatabaseState,
@@ -26,7 +27,6 @@ from ...store.maintenance.database_state import (
     inspect_tables,
 )
 from ...store.monitoring.server import has_citus
-from ...suggestions import suggest
 from ..options import Many
 from ..shard_command import ShardCommand
 

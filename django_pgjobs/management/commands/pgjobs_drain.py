@@ -14,8 +14,8 @@ from ...conf import get_connection, get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
 from ...observability.database.schema import require_schema
+from ...parsing.suggestions import suggest
 from ...store.monitoring.lists import WorkerRow, list_workers
-from ...suggestions import suggest
 from ...terminal import note_progress
 from ..arguments import add_reason_option
 from ..interaction import shell_user, showing_progress

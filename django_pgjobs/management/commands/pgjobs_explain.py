@@ -12,9 +12,9 @@ from django.core.management.base import CommandError
 from ...conf import get_settings
 from ...observability.database.plans import Verdict, judge_statements
 from ...observability.database.schema import require_schema
+from ...parsing.suggestions import suggest
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.monitoring.explain import psql_scripts
-from ...suggestions import suggest
 from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand

@@ -22,8 +22,8 @@ from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
 from ...parsing import parse_list
+from ...parsing.suggestions import nearest
 from ...shards import ask_each
-from ...suggestions import nearest
 from ..arguments import add_reason_option, positive, tenant
 from ..interaction import shell_user
 from ..options import Many

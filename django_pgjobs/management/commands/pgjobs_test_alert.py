@@ -15,7 +15,7 @@ from django.db import connections
 
 from ...alerts import Alert
 from ...alerts.channels import channels_of, request
-from ...alerts.couriers import DEADLINE, start_call
+from ...alerts.senders import DEADLINE, start_call
 from ...conf import get_settings, get_shards
 from ..shard_command import PrintingCommand
 

@@ -3,3 +3,5 @@
 -- Locks: no table.
 
 DROP FUNCTION pgjobs_plan_complete_jobs_38c1c6ff;
+
+DROP FUNCTION pgjobs_plan_list_next_jobs_4297b88d;

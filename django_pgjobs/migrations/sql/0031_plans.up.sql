@@ -2,6 +2,82 @@
 --
 -- Locks: no table.
 
+CREATE FUNCTION pgjobs_plan_list_next_jobs_4297b88d(integer, text[], bigint[], integer)
+RETURNS TABLE ("queue" text, "tenant_id" bigint, "job_name" text, "claim_order" bigint, "priority" smallint, "weight" double precision, "room" bigint)
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+BEGIN
+RETURN QUERY SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
+    asked.queue,
+    front.tenant_id,
+    named.job_name,
+    first.claim_order,
+    first.priority,
+    coalesce(config.weight, $1::integer) AS weight,
+    config.room
+FROM unnest($2::text[], $3::bigint[]) AS asked (queue, after_tenant)
+CROSS JOIN LATERAL unnest(ARRAY(
+    SELECT (tenant_id, epoch, claim_order) FROM tenants_with_jobs(asked.queue, asked.after_tenant, $4::integer)
+)) AS front (tenant_id bigint, epoch bigint, claim_order bigint)
+LEFT JOIN LATERAL (
+    SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
+        CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
+            SELECT count(*) FROM jobs_active AS job WHERE job.status = 'running'
+                AND job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+                AND job.locked_at IS NOT NULL AND job.tenant_id = front.tenant_id
+        ) END AS room
+    FROM tenant_config
+    WHERE tenant_config.tenant_id = front.tenant_id
+    LIMIT 1
+) AS config ON true
+CROSS JOIN LATERAL unnest(ARRAY(
+    WITH RECURSIVE names AS (
+        (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE (job.status = 'pending') IS TRUE
+            AND job.epoch = front.epoch
+            AND job.queue_name = asked.queue
+            AND job.tenant_id = front.tenant_id
+            AND job.claim_order >= front.claim_order
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        )
+        UNION ALL
+        SELECT next.job_name
+        FROM names
+        CROSS JOIN LATERAL (
+            SELECT job.job_name
+            FROM jobs_active AS job
+            WHERE (job.status = 'pending') IS TRUE
+            AND job.epoch = front.epoch
+            AND job.queue_name = asked.queue
+            AND job.tenant_id = front.tenant_id
+            AND job.claim_order >= front.claim_order
+                AND job.job_name < names.job_name
+            ORDER BY job.job_name DESC
+            LIMIT 1
+        ) AS next
+    )
+    SELECT names.job_name FROM names
+)) AS named (job_name)
+CROSS JOIN LATERAL (
+    SELECT job.claim_order, job.priority
+    FROM jobs_active AS job
+    WHERE (job.status = 'pending') IS TRUE
+    AND job.epoch = front.epoch
+    AND job.queue_name = asked.queue
+    AND job.tenant_id = front.tenant_id
+    AND job.claim_order >= front.claim_order
+        AND job.job_name = named.job_name
+        AND NOT (job.expires_at IS NOT NULL AND job.expires_at <= statement_timestamp() AND job.started_at IS NULL)
+    ORDER BY job.claim_order, job.id
+    LIMIT 1
+) AS first
+ORDER BY asked.queue, front.tenant_id, named.job_name, first.claim_order;
+END
+$$;
+
 CREATE FUNCTION pgjobs_plan_complete_jobs_38c1c6ff(bigint[], bigint[], jsonb[], text[], bigint[], text, boolean, timestamptz)
 RETURNS TABLE ("id" bigint, "status" job_status, "batch_id" bigint)
 LANGUAGE plpgsql AS $$

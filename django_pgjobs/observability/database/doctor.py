@@ -12,9 +12,8 @@ from ...conf import PgJobsSettings
 from ...store.maintenance.database_state import DatabaseState, ServerState
 from .findings import Check, Finding
 from .live_checks import check_live
-from .role_checks import check_roles
 from .server_checks import check_server
-from .setup_checks import check_setup
+from .setup_checks import check_roles, check_setup
 from .table_checks import check_tables
 
 #: The id of the placeholder for checks that could not run.

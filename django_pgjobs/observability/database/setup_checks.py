@@ -10,6 +10,8 @@ from typing import Final
 from django.template.defaultfilters import filesizeformat
 from django.utils.translation import gettext as _
 
+from ...administration.access.grants import explain_missing_policies, explain_stale_grants
+from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState
 from ...store.maintenance.indexes import is_leftover
 from .findings import Check, Finding, Step, configure_server, grouped
@@ -216,4 +218,32 @@ def _check_payloads(state: DatabaseState) -> Check:
         _("95th percentile: %(size)s") % size,
         _("the 95th percentile is over 2 kB"),
         (finding,) if state.payload_bytes > _MOST_PAYLOAD else (),
+    )
+
+
+# The doctor's checks of what ``pgjobs_roles`` has set up.
+
+
+def check_roles(connection: Executor) -> list[Check]:
+    """Check the roles of all processes, whichever role this connection has."""
+    return [
+        _as_check(
+            "grants",
+            _("Grants"),
+            _("a role lacks a privilege that pgjobs_roles grants"),
+            explain_stale_grants(connection),
+        ),
+        _as_check(
+            "policies",
+            _("Row-level security policies"),
+            _("only some of the tables have them"),
+            explain_missing_policies(connection),
+        ),
+    ]
+
+
+def _as_check(check_id: str, name: str, rule: str, problems: list[tuple[str, str]]) -> Check:
+    findings = tuple(Finding(text, remedy) for text, remedy in problems)
+    return Check(
+        check_id, name, _("incomplete") if findings else _("none missing"), rule, findings
     )

@@ -12,8 +12,8 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
-from ...gate_names import BATCH, BREAKER, GROUP, JOB, KEY, LIMIT, PAUSE, split_gate
 from ...models import ActiveJob, Breaker, Limit
+from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, KEY, LIMIT, PAUSE, split_gate
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
 from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity

@@ -12,7 +12,7 @@ from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import BaseJob
-from ...producer.former_names import all_aliases
+from ...producer.keys.former_names import all_aliases
 from ...states import JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_unmet

@@ -14,8 +14,8 @@ from django.utils.translation import gettext_lazy
 from ...models import ActiveJob
 from ...models.jobs import BaseJob
 from ...models.steps import JobMessage, JobStep, current_waits
+from ...parsing.suggestions import find_misspelled
 from ...states import JobStatus
-from ...suggestions import find_misspelled
 from ..status.stalls import describe_misnamed
 from .holds import Hold, span
 

@@ -14,8 +14,8 @@ import psycopg
 
 from ...conf import PgJobsSettings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
-from ...gate_names import LIMIT
-from ...schedule_policies import ON_TIME
+from ...policies import ON_TIME
+from ...schema.gate_names import LIMIT
 from ...store.breakers import BreakerState, read_breakers
 from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState, read_database_state
@@ -72,7 +72,6 @@ from .lateness import (
     read_failures,
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
-from .plain_values import breaker_as_dict, queue_as_dict, schedule_as_dict
 from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
@@ -388,3 +387,41 @@ def _read_dead_jobs(
 
 def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
     return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
+
+
+# The rows of a health report as plain values for JSON, with durations in seconds.
+
+
+def schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:
+    return {
+        "schedule": schedule.name,
+        "tenant": schedule.tenant_id,
+        "due_at": schedule.due_at.isoformat(),
+        "late_by_seconds": schedule.late_by.total_seconds(),
+        "problem": schedule.problem,
+    }
+
+
+def breaker_as_dict(breaker: BreakerState) -> dict[str, Any]:
+    return {
+        "breaker": breaker.name,
+        "state": breaker.state,
+        "reason": breaker.reason,
+        "successes": breaker.successes,
+        "failures": breaker.failures,
+    }
+
+
+def queue_as_dict(queue: QueueState) -> dict[str, Any]:
+    age = queue.oldest_pending_age
+    return {
+        "queue": queue.queue_name,
+        "is_paused": queue.is_paused,
+        "pending": queue.pending,
+        "running": queue.running,
+        "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
+        "target_seconds": queue.target.total_seconds(),
+        "tenants": queue.tenants,
+        "workers": queue.workers,
+        "slots": queue.slots,
+    }

@@ -14,11 +14,11 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...exceptions import MigrationPending, StorageUnavailable
+from ...parsing.suggestions import nearest
 from ...store.monitoring.errors import DeadJobs, RefusedJobs
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.stuck import Failures
 from ...store.monitoring.workers import Vitals
-from ...suggestions import nearest
 from ..durations import duration
 from ..jobs.redrives import warn_of_work
 from .lateness import is_unknown_job

@@ -17,7 +17,7 @@ from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
-from ...gate_names import BATCH, JOB, LIMIT
+from ...schema.gate_names import BATCH, JOB, LIMIT
 from ...states import JobStatus
 from ...store.execute import Executor
 from ...store.monitoring import stuck

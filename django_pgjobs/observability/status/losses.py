@@ -10,11 +10,11 @@ from datetime import datetime
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ...parsing.suggestions import nearest
 from ...states import EXPIRED
 from ...store.execute import Executor
 from ...store.monitoring import undone
 from ...store.monitoring.queues import TARGET, QueueState
-from ...suggestions import nearest
 from .lateness import RECENT, declared_name
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
-from ...gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
+from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ...states import JobStatus
 from ...store.breakers import BreakerState
 from ...store.monitoring.queues import QueueState

@@ -12,11 +12,11 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ...gate_names import GROUP
+from ...parsing.suggestions import find_misspelled
+from ...schema.gate_names import GROUP
 from ...store.execute import Executor
 from ...store.monitoring import undone
 from ...store.monitoring.stuck import Blocker, list_blockers
-from ...suggestions import find_misspelled
 from ..durations import duration
 from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of

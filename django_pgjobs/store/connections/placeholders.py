@@ -7,7 +7,7 @@ Parsing a claim takes 70 microseconds.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any, Final, Self
 
@@ -62,3 +62,16 @@ def _numbered(query: str) -> tuple[bytes, list[str]]:
         return f"${names.index(name) + 1}"
 
     return PLACEHOLDER.sub(number, query).encode(), names
+
+
+# Fast array parameters, for statements that are executed for every batch of jobs.
+
+
+def bigints(numbers: Iterable[int]) -> str:
+    """Return numbers as the text of a ``bigint[]``, for a parameter that is cast to it.
+
+    psycopg searches for the smallest type that fits them all, and adapts each number separately:
+    for a hundred numbers that takes seven times as long.
+    """
+    values = tuple(numbers)
+    return "{" + ",".join(["%d"] * len(values)) % values + "}"

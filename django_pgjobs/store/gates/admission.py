@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..connections.arrays import bigints
+from ..connections.placeholders import bigints
 from ..connections.stateless import execute_together
 from ..execute import (
     Executor,

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from ..connections.arrays import bigints
+from ..connections.placeholders import bigints
 from ..execute import (
     Executor,
     JobId,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..connections.arrays import bigints
+from ..connections.placeholders import bigints
 from ..execute import Executor, fetch_rows, run
 
 

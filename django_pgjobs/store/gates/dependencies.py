@@ -8,8 +8,8 @@ from datetime import datetime
 from operator import attrgetter
 from typing import Any, Final
 
-from ...gate_names import BATCH, JOB
-from ..connections.arrays import bigints
+from ...schema.gate_names import BATCH, JOB
+from ..connections.placeholders import bigints
 from ..execute import (
     Executor,
     JobId,

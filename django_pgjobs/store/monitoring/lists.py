@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from ...conf.values import PgJobsSettings
-from ...gate_names import LIMIT
+from ...schema.gate_names import LIMIT
 from ..execute import Executor, JobId, fetch_rows, fetch_values, run
 from ..history import CLOCK_SKEW
 from .queues import TARGET

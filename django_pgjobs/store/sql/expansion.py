@@ -9,7 +9,7 @@ comment line of each gives its name and parameters::
 A statement or another fragment uses it as ``@runs_once(jobs_active)``. The expansion is
 textual, so the planner sees the same statement as if it had been written out.
 
-The paths of ``job_columns.py`` are column lists, which a statement uses like ``*``::
+The paths of ``schema/job_columns.py`` are column lists, which a statement uses like ``*``::
 
     @KEPT                       id, job_name, …
     job.@KEPT                   job.id, job.job_name, …
@@ -17,7 +17,7 @@ The paths of ``job_columns.py`` are column lists, which a statement uses like ``
     @ENQUEUED_PARAMETERS        %(job_name)s::text, …
     @ENQUEUED_ARRAYS            %(job_name_array)s::text[], …
 
-A line with ``@PART`` is repeated for each table of that kind in ``job_data.py``.
+A line with ``@PART`` is repeated for each table of that kind in ``schema/job_data.py``.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Final, NamedTuple
 
-from ...gate_names import PREFIXES
-from ...job_columns import ENQUEUED, FIRED, Path, columns_of
-from ...job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
+from ...schema.gate_names import PREFIXES
+from ...schema.job_columns import ENQUEUED, FIRED, Path, columns_of
+from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
 from ...states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"

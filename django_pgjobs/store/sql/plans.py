@@ -23,7 +23,7 @@ PLANNED: Final = (
     "claim/claim_jobs",
     "claim/claim_jobs_by_name",
     "claim/claim_jobs_of_tenant",
-    "claim/list_fronts",
+    "claim/list_next_jobs",
     "claim/poll_queues",
     "claim/stage_jobs",
     "finish/complete_jobs",

@@ -25,12 +25,12 @@ from psycopg import errors
 from ... import signals
 from ...definitions.declarations import list_declarations, settle_attempts
 from ...definitions.registry import Registry
-from ...gate_names import BREAKER, GROUP, SUPERSEDED
-from ...producer.unblocking import cancel_late_children
+from ...producer.gates.unblocking import cancel_late_children
+from ...schema.gate_names import BREAKER, GROUP, SUPERSEDED
 from ...store.breakers import check_breakers
 from ...store.children import check_children
 from ...store.claim import ClaimedJob
-from ...store.enqueue import store_declarations
+from ...store.enqueue import KeyPolicy, NewJob, store_declarations
 from ...store.execute import JobId, WorkerId
 from ...store.expiry import expire_retries, find_late_retries
 from ...store.gates.admission import (
@@ -44,9 +44,10 @@ from ...store.gates.admission import (
     reserve_limits,
 )
 from ...store.gates.hooks import DeclaredHook, declare_hooks
-from ...store.keys import keep_debounced
+from ...store.gates.unblocking import record_changes
+from ...store.keys import Outdated, keep_debounced, lock_outdated
+from ...store.replacement import find_superseded, replace_jobs
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
-from .outdated import refuse_superseded, update_outdated
 from .slow_jobs import SlowJobs
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -386,3 +387,42 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
         gates.setdefault(entry.id, []).append(entry.gate)
     for job in jobs:
         job.gates = gates.get(job.id, [])
+
+
+# Keep a job with older arguments from running after one with newer ones and the same key.
+
+
+def refuse_superseded(connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:
+    """Mark the jobs that are superseded. An ordinary job's first claim needs no query."""
+    suspects = {
+        job.id: job for job in jobs if job.claims > 1 or (job.meta and '"key_gate"' in job.meta)
+    }
+    for job_id in find_superseded(connection, suspects) if suspects else ():
+        suspects[job_id].refused_by = SUPERSEDED
+
+
+def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -> None:
+    """Copy the latest arguments to the jobs that still wait with these debounced jobs' keys."""
+    # Outdated jobs are rare, so check once before paying for a transaction.
+    if not ids or not lock_outdated(connection, ids):
+        return
+    with connection.transaction():
+        changes = {job.id: _as_replacement(job) for job in lock_outdated(connection, ids)}
+        changed = replace_jobs(connection, changes)
+        record_changes(connection, {gate for one in changed for gate in one.gates})
+
+
+def _as_replacement(job: Outdated) -> NewJob:
+    # These placeholders are ignored: a replaced job keeps its queue, priority and attempts.
+    return NewJob(
+        job_name=job.job_name,
+        queue="",
+        tenant_id=job.tenant_id,
+        priority=0,
+        payload=job.payload,
+        payload_version=job.payload_version,
+        max_attempts=1,
+        group_key=job.group_key,
+        meta=job.meta,
+        key_policy=KeyPolicy(replaces=True),
+    )

@@ -8,7 +8,7 @@ from time import monotonic
 from typing import Final
 
 from ...definitions.pools import PROCESSES
-from ...gate_names import LIMIT
+from ...schema.gate_names import LIMIT
 from ...store.execute import Executor
 from ...store.gates.admission import find_exhausted
 from ..attempts import Attempt, AttemptsInFlight

@@ -20,7 +20,7 @@ from psycopg import errors
 from ... import signals
 from ...definitions.arguments.payloads import encode_unkept
 from ...definitions.attempts.errors import as_ascii
-from ...gate_names import JOB
+from ...schema.gate_names import JOB
 from ...states import JobStatus, Outcome
 from ...store.connections.lending import lending
 from ...store.connections.sessions import Session
@@ -41,7 +41,7 @@ from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
-from ..run.reporting import is_expected
+from ..run.outcomes.reporting import is_expected
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
 from .heartbeat import cancel_unrecorded

@@ -32,8 +32,8 @@ from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, mark_stopping, record_worker
 from ..attempts import Attempt, AttemptsInFlight
 from ..listener import Listener
-from ..run.reporting import cancel_lost, errors_logged
-from ..run.snapshots import Snapshot
+from ..run.outcomes.reporting import cancel_lost, errors_logged
+from ..run.stacks import Snapshot
 from ..service_thread import ServiceThread
 from ..watchdog import resident_bytes
 from .measurements import Measurements

@@ -23,8 +23,8 @@ from ...definitions.arguments.files import FILE_MARK
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, EndedJob, Ending, Success
 from ..attempts import Attempt, context_of
-from ..run.connection_cleanup import close_connections
-from ..run.reporting import log, report, was_interrupted
+from ..run.connections.cleanup import close_connections
+from ..run.outcomes.reporting import log, report, was_interrupted
 from ..watchdog import VitalThread
 
 #: The most bytes that a handler call counts for, and the guess for a traceback or a payload file.

@@ -18,7 +18,7 @@ from psycopg import errors
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
-from ...gate_names import BREAKER
+from ...schema.gate_names import BREAKER
 from ...states import Outcome
 from ...store.breakers import (
     Outcomes,

@@ -1,0 +1,1 @@
+"""The slots that run handlers: threads, an event loop, and child processes."""

@@ -12,6 +12,9 @@ import os
 import signal
 import sys
 import threading
+from collections import deque
+from collections.abc import Callable
+from itertools import count
 from multiprocessing.connection import Connection
 from time import sleep
 from types import FrameType
@@ -24,6 +27,8 @@ from ...definitions.attempts.context import (
     reported_progress,
     tell_to_stop,
 )
+from ...definitions.attempts.output import FLUSH_WITHIN, Output, Section
+from ...definitions.attempts.timeouts import uninterruptible
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
 from ...store.claim import ClaimedJob
@@ -34,17 +39,17 @@ from ..attempts import Attempt, context_of
 from ..extensions import find_extension
 from ..forks import isolate_forks
 from ..process_hooks import prepare_process
-from ..run.connection_cleanup import QueryMonitor, clean_connections
-from ..run.connection_reuse import start_reusing, stop_reusing
-from ..run.deadlines import DeadlineWatch
-from ..run.endings import released
+from ..run.connections.cleanup import QueryMonitor, clean_connections
+from ..run.connections.reuse import start_reusing, stop_reusing
 from ..run.execution import Execution
 from ..run.handler_call import sync_chain
-from ..run.leftovers import end_leftovers, needs_new_process
 from ..run.log_capture import LogCapture
-from ..run.sharing import share_nothing
+from ..run.outcomes.failures import released
 from ..run.slots import repair_slot, return_connections
-from ..run.snapshots import take_snapshot
+from ..run.stacks import take_snapshot
+from ..run.stopping.deadlines import DeadlineWatch
+from ..run.stopping.leftovers import end_leftovers, needs_new_process
+from ..run.stopping.sharing import share_nothing
 from ..startup import run_in_project
 from ..watchdog import resident_bytes, stack_of_thread
 from .messages import (
@@ -57,6 +62,7 @@ from .messages import (
     Done,
     Extended,
     Message,
+    OutputMessage,
     ProgressMessage,
     Ready,
     Shielded,
@@ -64,7 +70,6 @@ from .messages import (
     decode,
     encode,
 )
-from .output_relay import OutputRelay
 
 #: Makes the process write its stack. Unlike SIGUSR1, it is harmless if a handler resets it.
 DUMP_SIGNAL: Final = getattr(signal, "SIGURG", signal.SIGTERM)
@@ -76,6 +81,10 @@ _REPORT_EVERY: Final = 0.2
 _RELAY_EVERY: Final = 0.05
 
 _dying: Final = threading.Event()
+
+
+#: Shared by all attempts, because a late confirmation can arrive during the next one.
+_flushes: Final = count()
 
 
 def main(  # noqa: PLR0917 - start_interpreter() passes arguments by position
@@ -338,3 +347,42 @@ def _own(descriptor: int) -> Connection:
     connection = Connection(descriptor)
     os.register_at_fork(after_in_child=connection.close)
     return connection
+
+
+# Output relay: pass a handler's text from a child process to its worker, which stores it.
+
+
+class OutputRelay:
+    """The ``OutputSink`` of one attempt in a child process."""
+
+    def __init__(self, send: Callable[[OutputMessage], None]) -> None:
+        self._send = send
+        self._queued: deque[tuple[Section, str]] = deque()
+        self._lock = threading.Lock()
+        self._stored: dict[int, threading.Event] = {}
+        self._is_closed = False
+
+    def add(self, output: Output, section: Section, text: str) -> None:
+        """Queue text."""
+        self._queued.append((section, text))
+
+    @uninterruptible
+    def flush(self) -> bool:
+        """Send the queued text, and wait for the worker to confirm that it is stored."""
+        number = next(_flushes)
+        is_stored = self._stored[number] = threading.Event()
+        self.send_queued(flush=number)
+        return is_stored.wait(FLUSH_WITHIN)
+
+    def confirm(self, flush: int) -> None:
+        """End the wait of a flush."""
+        if is_stored := self._stored.pop(flush, None):
+            is_stored.set()
+
+    def send_queued(self, *, flush: int | None = None, is_last: bool = False) -> None:
+        """Send the queued text. Nothing follows the last, or the next job would get it."""
+        with self._lock:
+            writes = [self._queued.popleft() for _ in range(len(self._queued))]
+            if (writes or flush is not None) and not self._is_closed:
+                self._send(OutputMessage(writes, flush))
+            self._is_closed |= is_last

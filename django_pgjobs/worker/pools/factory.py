@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from random import Random
@@ -10,14 +11,18 @@ from ...conf import PgJobsSettings
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
+from ...exceptions import JobInterrupted
 from ...store.execute import WorkerId
 from ..attempts import Attempt
 from ..capacity import SPARE, Load
-from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.execution import AsyncExecution, Execution
+from ..run.executors import cancel_calls
 from ..run.handler_call import async_chain, sync_chain
+from ..run.outcomes.end_attempt import end
+from ..run.outcomes.reporting import log
+from ..run.stopping.deadlines import Alarm, DeadlineWatch
+from ..run.stopping.leftovers import leftovers_ended
 from ..watchdog import run_aside
-from .force_stops import ForceStops
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions
@@ -140,3 +145,42 @@ def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool
         on_stuck_threads=needs.on_stuck_threads,
         may_start=needs.may_start,
     )
+
+
+# End an attempt without waiting for its handler, and stop that as far as its pool can.
+#
+# This follows an operator's force stop, the grace period after a lost lease, and the shutdown
+# timeout. In the first two cases the database rejects the outcome, which only frees the slot.
+
+
+@dataclass(frozen=True, slots=True)
+class ForceStops:
+    """Stops handlers by force.
+
+    Attributes:
+        after_stop: Called with each attempt whose handler was stopped or abandoned.
+    """
+
+    pools: Mapping[str, Pool]
+    after_stop: Callable[[Attempt], None]
+
+    def stop(self, attempt: Attempt) -> None:
+        """End an attempt now, and stop its handler. May block for seconds.
+
+        A chunk has one handler for all of its jobs, so the others are requeued.
+        """
+        job, first, pool = attempt.job, attempt.together[0], self.pools[attempt.pool]
+        error = JobInterrupted("The worker has stopped the handler by force.")
+        # A second exception would hit the thread while it cleans up after the first.
+        if not end(attempt.together, error=error, is_running=True):
+            return
+        first.running._is_cut_short = True
+        stack = ""
+        with leftovers_ended(first.running):
+            stack = pool.inspect(first).stack
+            pool.force_stop(first)
+        self.after_stop(first)
+        cancel_calls(first.running)
+        if attempt.is_lost:
+            message = "job force stopped: id=%s name=%s pool=%s. Its stack:\n%s"
+            log(logging.WARNING, message, job.id, job.job_name, attempt.pool, stack)

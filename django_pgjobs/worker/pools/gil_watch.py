@@ -19,7 +19,7 @@ from typing import Final
 
 from ..attempts import Attempt
 from ..run.handler_call import call
-from ..run.reporting import log_aside
+from ..run.outcomes.reporting import log_aside
 from ..run.stacks import is_inside
 from ..watchdog import reading_frames
 

@@ -28,16 +28,16 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...adapters.asgiref import LANES, context_for
 from ..attempts import Attempt
-from ..run.connection_cleanup import (
+from ..run.connections.cleanup import (
     clean_connections,
     close_connections,
     needs_cleaning,
     share_connections,
 )
-from ..run.halts import haltable
-from ..run.origins import is_fenced
-from ..run.reporting import errors_logged, log_aside
+from ..run.outcomes.reporting import errors_logged, log_aside
 from ..run.slots import repair_slot, return_connections
+from ..run.stopping.halts import haltable
+from ..run.stopping.origins import is_fenced
 from ..watchdog import VitalThread, stack_of_thread
 
 #: With more abandoned threads than this, the worker has to restart. Each may hold connections.

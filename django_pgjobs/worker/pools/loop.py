@@ -14,11 +14,10 @@ from time import monotonic
 from typing import Any, Final
 
 from ..attempts import Attempt
-from ..run.ends import end
-from ..run.origins import create_task
-from ..run.reporting import log_aside
-from ..run.snapshots import Snapshot, take_snapshot
-from ..run.stacks import stack_of_task
+from ..run.outcomes.end_attempt import end
+from ..run.outcomes.reporting import log_aside
+from ..run.stacks import Snapshot, stack_of_task, take_snapshot
+from ..run.stopping.origins import create_task
 from ..watchdog import VitalThread, run_aside, stack_of_thread
 from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 

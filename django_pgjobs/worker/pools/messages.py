@@ -20,7 +20,7 @@ from typing import Any, Final, get_args
 from ...states import Outcome
 from ...store.claim import ClaimedJob
 from ...store.finish import AttemptOutcome, EndedJob, Ending
-from ..run.snapshots import Snapshot
+from ..run.stacks import Snapshot
 
 #: Commands from the worker.
 STOPPING: Final = b"stopping"

@@ -17,10 +17,10 @@ from ...definitions.registry import Registry
 from ...states import SUSPECT_AFTER
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
-from ..run.connection_reuse import start_reusing, stop_reusing
-from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.sharing import share_nothing
-from ..run.snapshots import Snapshot
+from ..run.connections.reuse import start_reusing, stop_reusing
+from ..run.stacks import Snapshot
+from ..run.stopping.deadlines import Alarm, DeadlineWatch
+from ..run.stopping.sharing import share_nothing
 from ..watchdog import StallDetector, run_aside, running_aside
 from .gil_watch import GilWatch
 from .threads import ThreadPool
@@ -36,7 +36,7 @@ class Pool(Protocol):
 
     ::
 
-        submit ──> waiting ──> running ──> ended (run/ends.py)
+        submit ──> waiting ──> running ──> ended (run/outcomes/end_attempt.py)
                       │
                       └── begin_drain, remove_stalled
 

@@ -31,8 +31,7 @@ from ...store.execute import WorkerId
 from ...store.finish import EndedJob
 from ..monkey_patches import has_green_threads
 from ..parent_databases import send_databases
-from ..run.snapshots import Snapshot
-from ..run.stacks import stack_of_dump
+from ..run.stacks import Snapshot, stack_of_dump
 from ..startup import child_environment
 from .child import DUMP_SIGNAL
 from .messages import (

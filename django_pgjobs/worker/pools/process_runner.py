@@ -24,11 +24,11 @@ from ...states import FAILURES
 from ...store.execute import WorkerId
 from ...store.finish import EndedJob, Ending
 from ..attempts import Attempt, Phase
-from ..run.deadlines import Alarm, DeadlineWatch, explain_timeout
-from ..run.endings import killed_after_cancel, process_died, released, stopped_at
-from ..run.ends import decide
-from ..run.reporting import log_aside
-from ..run.snapshots import Snapshot
+from ..run.outcomes.end_attempt import decide
+from ..run.outcomes.failures import killed_after_cancel, process_died, released, stopped_at
+from ..run.outcomes.reporting import log_aside
+from ..run.stacks import Snapshot
+from ..run.stopping.deadlines import Alarm, DeadlineWatch, explain_timeout
 from ..watchdog import run_aside
 from .messages import Done, Extended, OutputMessage, ProgressMessage, Update
 from .process import Killed, PoolProcess, ProcessEnded

@@ -20,10 +20,10 @@ from ...exceptions import JobInterrupted
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..outages import pause_before_restart
-from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.endings import released
-from ..run.ends import end
-from ..run.snapshots import Snapshot
+from ..run.outcomes.end_attempt import end
+from ..run.outcomes.failures import released
+from ..run.stacks import Snapshot
+from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..watchdog import CHECK_EVERY, VitalThread
 from .process_runner import ProcessOptions, ProcessRunner
 

@@ -2,7 +2,7 @@
 
 A handler is stuck when it keeps running after its timeout and grace period, or blocks the event
 loop. Its attempt is recorded as timed out, the pool replaces its thread or task, and its code is
-halted: see run/halts.py.
+halted: see run/stopping/halts.py.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from ...definitions.pools import THREADS
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
 from ..capacity import SPARE
-from ..run.deadlines import explain_timeout
-from ..run.endings import stopped_at
-from ..run.ends import end
-from ..run.halts import halt
-from ..run.interrupts import CLEANUP_WITHIN
-from ..run.leftovers import leftovers_ended
-from ..run.origins import fence
-from ..run.reporting import log
+from ..run.outcomes.end_attempt import end
+from ..run.outcomes.failures import stopped_at
+from ..run.outcomes.reporting import log
+from ..run.stopping.deadlines import explain_timeout
+from ..run.stopping.halts import halt
+from ..run.stopping.interrupts import CLEANUP_WITHIN
+from ..run.stopping.leftovers import leftovers_ended
+from ..run.stopping.origins import fence
 from ..watchdog import run_aside
 
 #: Seconds that a halted handler gets to return before it counts as stuck.

@@ -11,12 +11,11 @@ from time import monotonic
 
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
-from ..run.connection_cleanup import close_connections
+from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
-from ..run.interrupts import Interrupt
 from ..run.slots import repair_slot, return_connections
-from ..run.snapshots import Snapshot, take_snapshot
-from ..run.stacks import cancel_noted_task, is_inside
+from ..run.stacks import Snapshot, cancel_noted_task, is_inside, take_snapshot
+from ..run.stopping.interrupts import Interrupt
 from ..watchdog import CHECK_EVERY, VitalThread, run_aside, stack_of_thread
 
 

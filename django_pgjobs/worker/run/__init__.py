@@ -1,0 +1,1 @@
+"""One attempt inside its slot, from the call of the handler to its outcome: see ``execution``."""

@@ -38,8 +38,8 @@ from ...store.handlers import (
     unless_changed,
 )
 from ..attempts import Attempt
-from . import ends
-from .reporting import log
+from .outcomes import end_attempt
+from .outcomes.reporting import log
 
 #: The insert into the history can fail while the maintenance process attaches today's partition.
 _TRIES: Final = 5
@@ -62,7 +62,7 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
     try:
         with own.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.
-            success = ends.success(attempt, call())
+            success = end_attempt.success(attempt, call())
             own.note_returned()
             outcome = _record(connection, success, attempt.context)
     except BaseException as error:

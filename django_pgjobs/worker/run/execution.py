@@ -4,7 +4,7 @@
 
     CLAIMED     decode the arguments, record a once-only start, send job_started
     RUNNING     call the handler through the middleware               handler_call.py
-    DECIDED     set the outcome, send job_finished and job_failed     ends.py
+    DECIDED     set the outcome, send job_finished and job_failed     end_attempt.py
     SUBMITTED   the finisher records it, and the database decides     finish/finisher.py
                 the job's status, which is then reported              reporting.py
 
@@ -21,10 +21,11 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import partial
-from time import perf_counter
-from typing import Any, cast
+from time import perf_counter, sleep
+from typing import Any, Final, cast
 
 from asgiref.sync import sync_to_async
+from django.db import Error, connections
 
 from ... import signals
 from ...definitions.arguments.encryption import read_arguments
@@ -39,32 +40,36 @@ from ...definitions.attempts.context import (
 from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
+from ...definitions.attempts.persistence import retry_write
 from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...exceptions import JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
-from ..attempts import Attempt
+from ...exceptions import JobInterrupted, JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...store.finish import start_attempts
+from ..attempts import Attempt, Phase
 from ..capacity import RunTime
 from .atomic import run_atomically
-from .connection_cleanup import clean_connections, refresh_connections
-from .deadlines import Deadline, DeadlineWatch, explain_timeout
-from .endings import classify, for_newer_code
-from .ends import asend_signals, decide, decide_own, end, send_signals, success
+from .connections.cleanup import clean_connections, refresh_connections
+from .connections.other_threads import note_job
 from .executors import track_calls
-from .exits import is_success, track_rollbacks
-from .halts import end_calls
 from .handler_call import acall, call
-from .interrupts import release_logging_locks
-from .leftovers import aend_leftovers, end_leftovers
-from .other_threads import note_job
-from .programs import track_programs
-from .reporting import asend, send, sentry_scope
-from .starts import begin, needing_start, record_starts
-from .timers import SlotTimer
+from .outcomes.end_attempt import asend_signals, decide, decide_own, end, send_signals, success
+from .outcomes.failures import classify, for_newer_code
+from .outcomes.reporting import asend, send, sentry_scope
+from .outcomes.system_exit import is_success, track_rollbacks
+from .stopping.deadlines import Deadline, DeadlineWatch, SlotTimer, explain_timeout
+from .stopping.halts import end_calls
+from .stopping.interrupts import release_logging_locks
+from .stopping.leftovers import aend_leftovers, end_leftovers
+from .stopping.programs import track_programs
 
 #: The attempts that share one handler call. The first one represents them in the pool.
 Chunk = Sequence[Attempt]
+
+
+#: Seconds before each try. The heartbeat may have locked a row for a moment.
+_PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
 @dataclass(kw_only=True)
@@ -358,3 +363,44 @@ def _enter(first: Attempt) -> None:
 
 def _requeue_unknown(chunk: Chunk, error: UnknownJob) -> None:
     end(chunk, lambda attempt: for_newer_code(attempt, class_path(error), str(error)))
+
+
+# Record the start of jobs that run at most once. See store/sql/fragments/starts.sql.
+
+
+def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
+    """Return the attempts whose start the worker must record before it calls the handler."""
+    return [one for one in attempts if one.job.max_attempts == 1 and not one.acknowledges_early]
+
+
+def record_starts(attempts: Sequence[Attempt]) -> None:
+    """Record the start of attempts that share a handler call.
+
+    This uses the handler's connection, so a job doesn't start only to fail at its first query.
+
+    Raises:
+        JobInterrupted: The handler must not be called.
+    """
+    connection = connections[attempts[0].context.database]
+    keys = [attempt.key for attempt in attempts]
+    try:
+        for pause in _PAUSES:
+            sleep(pause)
+            if any(attempt.is_lost for attempt in attempts):
+                break
+            # One retry replaces a stale connection. In an outage, the job waits in its queue.
+            if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
+                if not (connection.autocommit or connection.in_atomic_block):
+                    connection.commit()
+                return
+    except Error as error:
+        raise JobInterrupted(f"The job's start could not be recorded: {error}") from error
+    raise JobInterrupted("The job could not start: its lease is lost, or its row is locked.")
+
+
+def begin(attempts: Sequence[Attempt]) -> None:
+    """Note that the handler is called next. Raises JobInterrupted if it is too late for that."""
+    for attempt in attempts:
+        attempt.started_at = perf_counter()
+        if not attempt.advance(Phase.RUNNING):
+            raise JobInterrupted("The job was requeued before its handler was called.")

@@ -15,9 +15,9 @@ from weakref import WeakKeyDictionary
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import has_timed_out
 from ..process_changes import once, patch
-from .origins import Origin, origins, started_by
-from .reporting import errors_logged, log_aside
-from .sharing import find_shared
+from .outcomes.reporting import errors_logged, log_aside
+from .stopping.origins import Origin, origins, started_by
+from .stopping.sharing import find_shared
 
 #: The ``id()`` of the ``ProcessPoolExecutor`` that has each of these calls.
 _process_pools: Final = WeakKeyDictionary[Future[Any], int]()

@@ -35,12 +35,12 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze, raise_if_outcome, returned_outcome
-from .connection_cleanup import cancel_queries
-from .halts import Haltable, HaltableExecutor, await_haltable
-from .origins import create_task
-from .programs import kill_awaited_programs, kill_programs
-from .sharing import middleware_in_use
+from .connections.cleanup import cancel_queries
 from .stacks import task_noted
+from .stopping.halts import Haltable, HaltableExecutor, await_haltable
+from .stopping.origins import create_task
+from .stopping.programs import kill_awaited_programs, kill_programs
+from .stopping.sharing import middleware_in_use
 
 logger = logging.getLogger("django_pgjobs.worker")
 

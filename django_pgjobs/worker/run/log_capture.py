@@ -8,7 +8,7 @@ from ...conf import PgJobsSettings
 from ...definitions.attempts.context import captured_log, running_job, set_captured_log
 from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
-from .reporting import is_report
+from .outcomes.reporting import is_report
 
 
 class LogCapture(logging.Handler):

@@ -17,10 +17,10 @@ from django.dispatch import receiver
 from ...definitions.attempts.context import JobContext
 from ..attempts import Attempt
 from ..monkey_patches import has_green_threads
-from .connection_cleanup import QueryMonitor, close_connection, close_connections
-from .origins import Origin, origins
-from .programs import kill_programs
-from .reporting import errors_logged, log_aside
+from .connections.cleanup import QueryMonitor, close_connection, close_connections
+from .outcomes.reporting import errors_logged, log_aside
+from .stopping.origins import Origin, origins
+from .stopping.programs import kill_programs
 
 #: The thread of each connection that is taken from one of Django's connection pools.
 _borrowers: Final[dict[Any, threading.Thread]] = {}

@@ -8,10 +8,13 @@ import threading
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from types import CodeType, FrameType
 from typing import Any, Final
 
-from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.context import JobContext, captured_log
+from ...definitions.attempts.errors import MAX_TRACEBACK, storable
+from ..attempts import Attempt
 from ..watchdog import format_frames, frames_of_thread, reading_frames, stack_of_thread
 
 #: The attributes for the frame and the awaited object of coroutines, generators, async generators.
@@ -84,3 +87,23 @@ def stack_of_dump(dump: str) -> str:
 def is_inside(thread_id: int, *codes: CodeType) -> bool:
     """Return whether a thread is inside a call of a function with one of these codes."""
     return any(frame.f_code in codes for frame in frames_of_thread(thread_id))
+
+
+# Snapshots: what a running handler is doing, for an operator who has asked.
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot:
+    """A handler's stack, which is empty if it isn't running, and its log so far."""
+
+    stack: str = ""
+    log: str | None = None
+
+
+def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
+    """Return the snapshot of a handler in this process, given the stack of its thread or task."""
+    # A chunk's handler runs as the first of its jobs that could be decoded.
+    contexts = [one.context for one in attempt.together]
+    stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
+    log = next(filter(None, map(captured_log, contexts)), None)
+    return Snapshot(storable(stack, MAX_TRACEBACK), log.text(has_failed=True) if log else None)

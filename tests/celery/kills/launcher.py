@@ -20,7 +20,7 @@ MODULES = {
         "celery.bin.celery",
         "celery.apps.worker",
         "celery.worker.consumer",
-        "django_pgjobs.celery_worker.bootstep",
+        "django_pgjobs.celery.worker.bootstep",
     ),
     "pgjobs_worker": (
         "django_pgjobs.management.commands.pgjobs_worker",

@@ -15,7 +15,7 @@ from django_pgjobs.celery.internals import CLIENT, CLIENT_NAMES, WORKER
 from django_pgjobs.celery.moving.checks import list_problems
 from django_pgjobs.celery.running.lifecycle import CeleryExtension
 from django_pgjobs.celery.transport import Channel
-from django_pgjobs.celery_worker.bootstep import Leases
+from django_pgjobs.celery.worker.bootstep import Leases
 from tests.adapters.conftest import probe_again  # noqa: F401
 
 from .tasks import app

@@ -1,4 +1,4 @@
--- The names of gates. Their prefixes, such as @JOB_GATE, come from gate_names.py.
+-- The names of gates. Their prefixes, such as @JOB_GATE, come from schema/gate_names.py.
 
 -- group_gate(tenant, key): the gate of a tenant's group; null if the key is.
 (@GROUP_GATE || @tenant || '/' || @key)

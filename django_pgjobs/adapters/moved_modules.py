@@ -1,0 +1,45 @@
+"""Keep modules importable by the paths that they had in a release, for programs and pickles."""
+
+from __future__ import annotations
+
+import sys
+from importlib import import_module
+from importlib.abc import Loader, MetaPathFinder
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Final
+
+#: Private modules that were at the top level, or define a public class. A path in the API
+#: reference gets a file instead, so that type checkers find it.
+MOVED: Final = {
+    f"django_pgjobs.{old}": f"django_pgjobs.{new}"
+    for old, new in {
+        "celery_worker": "celery.worker",
+        "celery_worker.bootstep": "celery.worker.bootstep",
+        "compat": "adapters.compat",
+        "gate_names": "schema.gate_names",
+        "job_columns": "schema.job_columns",
+        "job_data": "schema.job_data",
+        "producer.enqueued": "producer.handles.enqueued",
+        "producer.output": "producer.handles.output",
+        "producer.step_states": "producer.handles.step_states",
+        "schedule_policies": "policies",
+        "sql": "store.sql",
+        "suggestions": "parsing.suggestions",
+    }.items()
+}
+
+
+class MovedModules(MetaPathFinder, Loader):
+    """An import hook that answers an old path with the module at its new one."""
+
+    def find_spec(self, fullname: str, path: object, target: object = None) -> ModuleSpec | None:
+        return ModuleSpec(fullname, self) if fullname in MOVED else None
+
+    def exec_module(self, module: ModuleType) -> None:
+        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+
+
+def install() -> None:
+    """Add the hook before the others, which would load a second copy of a package's module."""
+    sys.meta_path.insert(0, MovedModules())

@@ -1,0 +1,106 @@
+"""What runs around a task in Celery's pool: in a child process, a thread or a greenlet."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import timedelta
+from functools import cache
+from threading import Event
+from typing import Any, Final, NamedTuple
+
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
+from celery import current_app
+from celery.exceptions import Reject
+
+from ...definitions.attempts.context import set_running_job
+from ...definitions.attempts.stderr import with_stderr
+from ...definitions.pools import PROCESSES
+from ...sentry import protect_process
+from ...store.celery_tasks import TaskState
+from ...store.claim import ClaimedJob
+from ...store.execute import WorkerId
+from ...store.finish import AttemptOutcome, Success
+from ...worker.attempts import Attempt, context_of
+from ...worker.process_hooks import prepare_process
+from ...worker.run.outcomes.failures import classify, released
+from .. import internals
+from ..bookkeeping import note_return
+from ..connections import keep_connections
+from ..running.definitions import definition_of
+from ..runs import TaskRun, patch_tasks
+
+#: The delay of a task whose process has a startup hook that failed.
+_UNPREPARED_DELAY: Final = timedelta(seconds=10)
+
+_definition_of: Final = cache(definition_of)
+
+
+class Report(NamedTuple):
+    """How a run has ended.
+
+    Attributes:
+        result: What Celery's tracer has returned, or None if it hasn't.
+        outcome: The outcome of the job, or None if the task is revoked.
+    """
+
+    result: Any
+    outcome: AttemptOutcome | None
+
+
+class Assignment(NamedTuple):
+    """A claimed job on its way into Celery's pool. ``trace`` is the function that Celery chose."""
+
+    job: ClaimedJob
+    worker_id: WorkerId
+    envelope: dict[str, Any]
+    trace: Callable[..., Any]
+    is_encrypted: bool
+
+    def run_in_child(self, *args: Any) -> Report:
+        """Run the task in a process of its own, which keeps a connection for our statements."""
+        keep_connections()
+        patch_tasks()
+        if self.is_encrypted:
+            protect_process()
+        return self.run(current_app, TaskRun.start, *args)
+
+    def run(self, app: Any, start: Callable[[TaskRun], TaskState], *args: Any) -> Report:
+        """Record the start, call the tracer with ``args``, and decide the outcome.
+
+        Celery acknowledges a task only after it has started, so a crash could run it twice.
+        """
+        attempt = Attempt(self.job, context_of(self.job, self.worker_id, Event()), PROCESSES)
+        if not prepare_process():
+            requeued = released(attempt, delay=_UNPREPARED_DELAY)
+            return Report(None, replace(requeued, has_started=False))
+        run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
+        run.is_encrypted = self.is_encrypted
+        result = None
+        set_running_job(attempt.context)
+        try:
+            if start(run).is_revoked:
+                return Report(None, None)
+            internals.call_after_body(internals.tracer_of(run.task), note_return)
+            with run.as_current():
+                result = self._call_tracer(args)
+            run.error = cause = internals.error_in(result[1]) if result[0] else None
+            run.is_requeued = isinstance(cause, Reject) and cause.requeue and run.task.acks_late
+            run.finish()
+        except Exception as error:
+            attempt.definition = _definition_of(run.task)
+            ending = classify(attempt, error)
+            if result and error is run.error:
+                traceback = with_stderr(result[1].traceback, error, attempt.context)
+                ending = replace(ending, traceback=traceback)
+            return Report(result, ending)
+        finally:
+            set_running_job(None)
+        return Report(result, Success(*attempt.key, None))
+
+    def _call_tracer(self, args: tuple[Any, ...]) -> Any:
+        try:
+            return self.trace(*args)
+        except Reject:
+            # Raised by a handler such as on_success().
+            return 1, ExceptionInfo(internal=True), 0.0

@@ -1,0 +1,160 @@
+"""A claimed job while Celery's worker has its message. It ends with the task, not at the ack."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from time import monotonic, sleep
+from typing import Any
+
+from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
+
+from ...definitions.attempts.context import mark_final_error
+from ...definitions.attempts.shutdowns import SIGNAL_SPREAD
+from ...definitions.definition import JobDefinition
+from ...exceptions import JobTimeout, ProcessDied
+from ...store.finish import AttemptOutcome
+from ...worker.attempts import Attempt
+from ...worker.run.outcomes.failures import classify, process_died, released
+from ...worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
+from .. import internals
+from ..runs import revocation
+from .execution import Report
+
+
+@dataclass(slots=True, eq=False)
+class Handover:
+    """Turns what Celery's pool reports into the job's outcome. Only the first outcome counts.
+
+    Attributes:
+        envelope: The message without its body.
+        request: Celery's Request, once there is one. A custom strategy may never announce it.
+        started_at: When the task was given to Celery's pool.
+        unwanted_at: When the job turned out to be cancelled, or its lease lost.
+    """
+
+    attempt: Attempt
+    definition: JobDefinition
+    task: Any
+    envelope: dict[str, Any]
+    end: Callable[[AttemptOutcome], None]
+    request: Any = None
+    started_at: float | None = None
+    unwanted_at: float | None = None
+    is_killed: bool = False
+
+    @property
+    def has_custom_strategy(self) -> bool:
+        """Whether the task may run without a Request."""
+        return internals.has_custom_strategy(self.task)
+
+    def fail(self, error: Exception, *, is_reported: bool) -> None:
+        """End with an error. Unless Celery has reported it, the job is retried or settled."""
+        if is_reported:
+            mark_final_error(self.attempt.context, error)
+        if isinstance(error, ProcessDied):
+            ending = process_died(self.attempt, error, "", is_first=False)
+            if not is_reported and _got_stop_signal(error):
+                ending = uncounted_after_shutdown(self.attempt, ending)
+            self.end(ending)
+        else:
+            self.end(classify(self.attempt, error))
+
+    def watch(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Return the options of the pool's ``apply_async``, with callbacks that end the job."""
+        self.started_at = monotonic()
+        return options | {
+            "callback": partial(self._on_return, options["callback"]),
+            "error_callback": partial(self._on_error, options["error_callback"]),
+            "timeout_callback": partial(self._on_timeout, options["timeout_callback"]),
+        }
+
+    def kill(self, pool: Any, grace: float) -> None:
+        """Kill the task, once ``grace`` seconds have passed since the first call."""
+        self.unwanted_at = self.unwanted_at or monotonic()
+        pid = self.request and self.request.worker_pid
+        if pid and monotonic() - self.unwanted_at >= grace:
+            self.is_killed = True
+            # Threads can't be stopped.
+            with suppress(NotImplementedError):
+                pool.terminate_job(pid, signal.SIGKILL)
+
+    def _on_return(self, callback: Callable[[Any], None], report: Any) -> None:
+        if not isinstance(report, Report):
+            # The thread or greenlet has ended with an exception such as SystemExit.
+            self._on_interruption(ProcessDied("The task exited its thread.", exit_code=1))
+        elif report.outcome is None:
+            # If this can't be stored, the job must end all the same.
+            try:
+                internals.announce_revoked(self.request, was_running=False)
+            finally:
+                self.end(released(self.attempt))
+        else:
+            self.end(report.outcome)
+            if report.result is None:
+                internals.forget_request(self.request)
+            else:
+                callback(report.result)
+
+    def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
+        error, task = internals.error_in(info), self.task
+        death = ProcessDied(str(error), exit_code=1)
+        if self.is_killed or internals.is_cancelled(self.request):
+            self._on_interruption(death)
+            return
+        is_reported = False
+        try:
+            callback(info)
+            is_reported = True
+        finally:
+            if isinstance(error, TimeLimitExceeded):
+                self._time_out(is_reported=is_reported)
+            elif isinstance(error, Terminated):
+                # By a cold shutdown. After revoke(terminate=True), the job has ended by now.
+                self.end(released(self.attempt))
+            elif isinstance(error, WorkerLostError) or not isinstance(error, Exception):
+                self.fail(death, is_reported=is_reported and not internals.requeues_lost(task))
+            else:
+                self.fail(error, is_reported=is_reported)
+
+    def _on_timeout(self, callback: Callable[..., None], soft: bool, timeout: float) -> None:
+        is_reported = False
+        try:
+            callback(soft, timeout)
+            is_reported = True
+        finally:
+            if not soft:
+                self._time_out(is_reported=is_reported)
+
+    def _time_out(self, *, is_reported: bool) -> None:
+        error = JobTimeout("The task has exceeded its hard time limit.")
+        is_requeued = JobTimeout in (self.definition.retry_on or ())
+        self.fail(error, is_reported=is_reported and not is_requeued)
+
+    def _on_interruption(self, death: ProcessDied) -> None:
+        """End without telling Celery. If the job doesn't run again, settling.py does that."""
+        if self.is_killed:
+            self.end(released(self.attempt))
+            self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
+        elif internals.is_cancelled(self.request):
+            self.end(released(self.attempt))
+        elif internals.is_terminated(self.request):
+            # A greenlet dies while Celery is still storing its revocation.
+            self.fail(revocation(has_expired=False), is_reported=True)
+        else:
+            self.fail(death, is_reported=False)
+        internals.forget_request(self.request)
+
+
+def _got_stop_signal(death: ProcessDied) -> bool:
+    """Return whether SIGTERM has ended a child, and reaches the worker too."""
+    # Billiard's error has the exit code only in its message.
+    if "SIGTERM" not in str(death):
+        return False
+    deadline = monotonic() + SIGNAL_SPREAD
+    while not internals.is_worker_stopping() and monotonic() < deadline:
+        sleep(0.01)
+    return internals.is_worker_stopping()

@@ -1,0 +1,278 @@
+"""The pool whose slots are those of Celery's pool. See ``worker.pools.pool.Pool``.
+
+A job becomes a message only when a slot is free. Until then it waits here, and can be requeued.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from time import monotonic
+from typing import Any, Final
+
+from celery import signals
+from celery.concurrency import prefork
+from celery.utils.functional import noop
+
+from ...definitions.arguments.encryption import MARK
+from ...exceptions import UndecodablePayload
+from ...sentry import protect_process
+from ...store.celery_tasks import TaskState
+from ...store.finish import AttemptOutcome, Success
+from ...worker.attempts import Attempt, Phase
+from ...worker.capacity import MAX_IN_FLIGHT, MAX_PREFETCH_WAIT, Load
+from ...worker.pools.factory import PoolDependencies
+from ...worker.run.execution import decode
+from ...worker.run.outcomes.end_attempt import end
+from ...worker.run.outcomes.failures import classify, released
+from ...worker.run.stacks import Snapshot
+from .. import internals
+from ..broker.sending import time_in
+from ..connections import close_kept_connections, keep_connections
+from ..running.delivery import open_message
+from ..runs import TaskRun, revocation
+from .execution import Assignment
+from .handover import Handover
+
+#: Starts the delivery tag of a job's message. A Broadcast task has no job.
+_TAG: Final = "job:"
+
+#: The most seconds for which a rate limit postpones a task, because the limit may be raised.
+_LONGEST_POSTPONEMENT: Final = 600.0
+
+
+class CeleryPool:
+    """Delivers claimed jobs to Celery's ``consumer``, and follows them into its pool.
+
+    Attributes:
+        receivers: The function that takes a message, for each queue that Celery consumes.
+        wake: Makes the consumer's thread call ``deliver``.
+    """
+
+    def __init__(
+        self,
+        consumer: Any,
+        load: Load,
+        needs: PoolDependencies,
+        free_slot: Callable[[Attempt], None],
+    ) -> None:
+        self.receivers: dict[str, Callable[[dict[str, Any]], None]] = {}
+        self.wake: Callable[[], None] = noop
+        self._consumer, self._load, self._needs = consumer, load, needs
+        self._free_slot = free_slot
+        self._lock = threading.Lock()
+        self._waiting = deque[Attempt]()
+        self._delivered: dict[str, Handover] = {}
+        #: The tags of the messages that a custom strategy has collected. They take no slot.
+        self._collected: set[str] = set()
+        self._moved_at = 0.0
+        self._postponed_until: dict[str, float] = {}
+        # One connection for the whole process, which may have a thousand greenlets.
+        self._starter = ThreadPoolExecutor(1, "pgjobs-starter", keep_connections)
+        self._apply, consumer.pool.apply_async = consumer.pool.apply_async, self._apply_async
+        signals.task_received.connect(self._on_received)
+        signals.task_revoked.connect(self._on_revoked)
+
+    # Called by our worker.
+
+    @property
+    def size(self) -> int:
+        """The number of slots, which remote control can change."""
+        return internals.slots_of(self._consumer)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether Celery has a message."""
+        return bool(self._delivered)
+
+    def start(self) -> None:
+        """Do nothing: Celery starts its own pool."""
+
+    def submit(self, attempts: Sequence[Attempt]) -> None:
+        """Deliver attempts in this order, as slots become free."""
+        with self._lock:
+            self._waiting.extend(attempts)
+            self._moved_at = monotonic()
+        if any(one.job.queue_name not in self.receivers for one in attempts):
+            self.release(lambda handover: False)
+        self.wake()
+
+    def begin_drain(self) -> list[Attempt]:
+        """Remove and return the attempts that haven't been delivered."""
+        with self._lock:
+            waiting, self._waiting = self._waiting, deque()
+        return list(waiting)
+
+    def remove_stalled(self, after: float) -> list[Attempt]:
+        """Remove and return the attempts that are waiting behind slow tasks."""
+        return self.begin_drain() if monotonic() - self._moved_at >= after else []
+
+    def interrupt(self, attempt: Attempt) -> None:
+        """Kill a task that is cancelled, or that another worker may be running by now."""
+        handover = self._delivered.get(_tag_of(attempt))
+        if handover and not (attempt.is_lost and attempt.acknowledges_early):
+            handover.kill(self._consumer.pool, self._needs.settings.timeout_grace.total_seconds())
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Kill a task at once."""
+        if handover := self._delivered.get(_tag_of(attempt)):
+            handover.kill(self._consumer.pool, 0)
+
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return an empty snapshot: Celery's pools don't tell what a task is doing."""
+        return Snapshot()
+
+    def stop(self) -> None:
+        """Close the connection that records starts."""
+        self._starter.submit(close_kept_connections)
+        self._starter.shutdown()
+
+    # Called by the transport and the bootstep.
+
+    def release(self, is_dropped: Callable[[Handover], bool]) -> None:
+        """Requeue the jobs that haven't been delivered, and those that Celery has dropped."""
+        end(self.begin_drain())
+        for handover in filter(is_dropped, list(self._delivered.values())):
+            handover.end(released(handover.attempt))
+
+    def deliver(self) -> bool:
+        """Pass the next job to Celery if a slot is free. Return whether there was one."""
+        self._load.size = self.size
+        with self._lock:
+            if not self._waiting or len(self._delivered) - len(self._collected) >= self._load.size:
+                return False
+            attempt, self._moved_at = self._waiting.popleft(), monotonic()
+        receive = self.receivers.get(attempt.job.queue_name)
+        delay = self._postponement(attempt.job.job_name)
+        if receive is None or delay or attempt.is_lost:
+            self._end(attempt, released(attempt, delay=timedelta(seconds=delay)))
+            return True
+        definition = attempt.definition = self._needs.registry.get(attempt.job.job_name)
+        task = self._consumer.app.tasks[definition.name]
+        if MARK in attempt.job.payload:
+            protect_process()
+        try:
+            decode(definition, attempt)
+            envelope, body = self._open(task, attempt)
+        except Exception as error:
+            self._end(attempt, classify(attempt, error))
+            return True
+        envelope["properties"]["delivery_tag"] = tag = _tag_of(attempt)
+        handover = Handover(attempt, definition, task, envelope, partial(self._end, attempt))
+        self._delivered[tag] = handover
+        receive({**envelope, "body": body})
+        if handover.has_custom_strategy:
+            self._note_collected(tag)
+        elif handover.request is None:
+            refusal = UndecodablePayload("Celery has refused the message. Its log says why.")
+            handover.fail(refusal, is_reported=False)
+        return True
+
+    def acknowledge(self, tag: str, rejection: Exception | None = None) -> bool:
+        """Take Celery's ack or rejection. Return whether the message is a job's.
+
+        That ends the job only with a custom strategy, which reports nothing else.
+        """
+        handover = self._delivered.get(tag)
+        if handover and handover.has_custom_strategy and handover.started_at is None:
+            if rejection is None:
+                handover.end(Success(*handover.attempt.key, None))
+            else:
+                handover.fail(rejection, is_reported=False)
+        return tag.startswith(_TAG)
+
+    def _open(self, task: Any, attempt: Attempt) -> tuple[dict[str, Any], Any]:
+        """Return a job's message, without what an operator has overruled."""
+        context, now = attempt.context, datetime.now(UTC)
+        envelope, body = open_message(task.app, context, context.queue, **context.arguments)
+        headers = envelope["headers"]
+        if (time_in(headers, "eta") or now) > now:
+            # The job is due, but Celery would hold it back.
+            headers["eta"] = None
+        is_dropped = (
+            internals.is_revoked(headers["id"]) or (time_in(headers, "expires") or now) < now
+        )
+        run = TaskRun(task, context, envelope)
+        if is_dropped and self._start(run, is_dry_run=True).is_redriven:
+            headers["expires"] = None
+            internals.forget_revocation(headers["id"])
+        return envelope, body
+
+    def _postponement(self, name: str) -> float:
+        """Return the seconds for which a task should wait in its queue for its rate limit.
+
+        Celery would keep it in memory, where it would take a slot and seem to be running.
+        """
+        if self._consumer.disable_rate_limits or not (bucket := self._consumer.task_buckets[name]):
+            return 0.0
+        now, spacing = monotonic(), 1 / bucket.fill_rate
+        wait = bucket.expected_time() + len(bucket.contents) * spacing
+        if wait <= MAX_PREFETCH_WAIT:
+            return 0.0
+        # Each gets a turn of its own, or the whole backlog would be claimed for every start.
+        turn = max(wait, self._postponed_until.get(name, now - spacing) + spacing - now)
+        self._postponed_until[name] = now + (delay := min(turn, _LONGEST_POSTPONEMENT))
+        return float(delay)
+
+    def _note_collected(self, tag: str) -> None:
+        """Let a strategy such as celery-batches collect messages, up to the prefetch count."""
+        with self._lock:
+            handover, most = self._delivered.get(tag), self._consumer.qos.value or MAX_IN_FLIGHT
+            if handover is None or handover.started_at or len(self._collected) >= most:
+                return
+            self._collected.add(tag)
+        self._free_slot(handover.attempt)
+
+    def _end(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        with self._lock:
+            handover = self._delivered.pop(tag := _tag_of(attempt), None)
+            self._collected.discard(tag)
+        if handover and handover.started_at:
+            attempt.seconds = monotonic() - handover.started_at
+            self._load.run_time.note(attempt.seconds)
+        end([attempt], lambda _: outcome)
+        self.wake()
+
+    def _start(self, run: TaskRun, *, is_dry_run: bool = False) -> TaskState:
+        return self._starter.submit(run.start, is_dry_run=is_dry_run).result()
+
+    # Called by Celery.
+
+    def _on_received(self, request: Any, **kwargs: Any) -> None:
+        if handover := self._delivered.get(request.message.delivery_tag):
+            handover.request = request
+
+    def _on_revoked(self, request: Any, expired: bool, **kwargs: Any) -> None:
+        if handover := self._delivered.get((request.properties or {}).get("delivery_tag", "")):
+            handover.fail(revocation(has_expired=expired), is_reported=True)
+
+    def _apply_async(self, target: Any, args: Any = (), kwargs: Any = None, **options: Any) -> Any:
+        if not (tag := internals.delivery_tag_in(args)).startswith(_TAG):
+            return self._apply(target, args, kwargs, **options)
+        handover = self._delivered.get(tag)
+        # Without started_at, because Celery has its own log lines and signals.
+        if handover is None or not handover.attempt.advance(Phase.RUNNING):
+            # The job was requeued. Only an empty task gives Celery back the slot it has taken.
+            return self._apply(noop, callback=noop)
+        job = replace(handover.attempt.job, payload="")
+        assignment = Assignment(
+            job,
+            self._needs.worker_id,
+            handover.envelope,
+            target,
+            is_encrypted=MARK in handover.attempt.job.payload,
+        )
+        if isinstance(self._consumer.pool, prefork.TaskPool):
+            target = assignment.run_in_child
+        else:
+            target = partial(assignment.run, self._consumer.app, self._start)
+        return self._apply(target, args, kwargs, **handover.watch(options))
+
+
+def _tag_of(attempt: Attempt) -> str:
+    return f"{_TAG}{attempt.job.id}.{attempt.job.fence_token}"

@@ -1,0 +1,170 @@
+"""Our worker inside Celery's: it serves the queues that Celery consumes, with Celery's pool."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import psycopg
+from celery.concurrency import prefork
+
+from ...administration.privacy.erased_tasks import SETTLE
+from ...conf import get_settings
+from ...definitions.definition import JobDefinition
+from ...definitions.pools import PROCESSES, THREADS
+from ...definitions.registry import Registry
+from ...exceptions import DuplicateJobName
+from ...worker.attempts import Attempt
+from ...worker.feed import FeedDependencies
+from ...worker.options import WorkerOptions
+from ...worker.pools.factory import thread_pool
+from ...worker.pools.pool import PoolGroup, Routing
+from ...worker.run.stopping.deadlines import DeadlineWatch
+from ...worker.worker import Worker
+from .. import internals
+from ..broker.options import TransportOptions, orders_queues
+from ..broker.revoking import CELERY_WORKER_SUFFIX
+from ..running.definitions import register
+from ..running.settling import SETTLE_QUEUE
+from ..shared_connections import SHARED_AT_MOST
+from .pool import CeleryPool
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+
+class _Routing(Routing):
+    def pool_of(self, job_name: str, *, losses: int = 0) -> str:
+        """Return a job's usual pool. There is none in which a suspect could run alone."""
+        return super().pool_of(job_name)
+
+
+class CeleryWorker(Worker):
+    """Claims for Celery's ``consumer``. Its own thread only settles tasks, and requeues jobs."""
+
+    _id_suffix = CELERY_WORKER_SUFFIX
+    _routing_class = _Routing
+    pool: CeleryPool
+
+    def __init__(self, consumer: Any) -> None:
+        self._consumer = consumer
+        given = consumer.app.conf.broker_transport_options
+        self._is_sorted = TransportOptions.parse(given).queue_order_strategy == "sorted"
+        self.options = options = WorkerOptions(
+            queues={SETTLE_QUEUE: 1},
+            is_strict=orders_queues(given),
+            concurrency=1,
+            async_concurrency=1,
+            process_concurrency=internals.slots_of(consumer),
+            settings=get_settings(),
+        )
+        self.served = options.served
+        self.tasks = _Tasks(consumer)
+        super().__init__(options, self.tasks)
+        for feed in self._feeds:
+            # As with Redis, a task's priority outranks the order of the queues.
+            feed.order.compares_priorities = options.is_strict
+
+    @property
+    def extra_connections(self) -> int:
+        """The connections for reading the bus, and for the starts, sends and results of tasks."""
+        bus = starter = 1
+        slots = internals.slots_of(self._consumer)
+        if isinstance(self._consumer.pool, prefork.TaskPool):
+            return bus + slots
+        return bus + starter + min(slots, SHARED_AT_MOST)
+
+    def announce(self) -> None:
+        """Write the worker's row now, because commands are only sent if there is one."""
+        with suppress(psycopg.Error):
+            self._feeds[0].heartbeat.beat()
+
+    def warn_of_unserved_queues(self) -> None:
+        """Name the queues that tasks are routed to and that a worker without ``-Q`` leaves out."""
+        if internals.has_chosen_queues(app := self._consumer.app):
+            return
+        served = list(app.amqp.queues.consume_from)
+        routed = {job.queue for job in self.tasks if job.queue and job.name != SETTLE}
+        if unserved := sorted(routed.difference(served)):
+            logger.warning(
+                "Tasks are routed to queues that this worker doesn't serve: %s. Unless another "
+                "worker serves them, start this one with -Q %s.",
+                ", ".join(unserved),
+                ",".join([*served, *unserved]),
+            )
+
+    def consume(self, queue: str, receive: Callable[[dict[str, Any]], None] | None) -> None:
+        """Deliver a queue's jobs to ``receive`` from now on. With None, stop serving the queue."""
+        if receive is None:
+            self.pool.receivers.pop(queue, None)
+        else:
+            logger.info("serving queue: queue=%s worker=%s", queue, self.worker_id)
+            self.pool.receivers[queue] = receive
+            self._capacity.declare([(queue, PROCESSES)])
+        queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers
+        for feed in self._feeds:
+            feed.order.replace([*queues, SETTLE_QUEUE])
+        self._wake_claimers()
+
+    def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
+        return super()._feed_dependencies(internals.slots_of(self._consumer))
+
+    def _new_pools(self, registry: Registry) -> PoolGroup:
+        needs, loads, watch = (
+            self._pool_dependencies(registry),
+            self._capacity.loads,
+            DeadlineWatch(),
+        )
+        self.pool = CeleryPool(self._consumer, loads[PROCESSES], needs, self._free_slot)
+        threads = thread_pool(loads[THREADS], needs, watch, lambda attempt: None)
+        return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
+
+    def _free_slot(self, attempt: Attempt) -> None:
+        for settings, feed in zip(self.served, self._feeds, strict=True):
+            if settings.database == attempt.context.database:
+                feed.in_flight.set_aside([attempt])
+
+    def _prepare_process(self) -> bool:
+        # The parent of a prefork pool runs no tasks, and its forks would inherit the hooks' state.
+        return isinstance(self._consumer.pool, prefork.TaskPool) or super()._prepare_process()
+
+    def _is_told_to_stop(self) -> bool:
+        # Celery waits for its tasks before it stops this worker.
+        if self._stop_reason is None:
+            return internals.is_worker_stopping()
+        return super()._is_told_to_stop()
+
+    def _stop_as_isolated(self) -> None:
+        """Keep reconnecting, as Celery's worker does with any broker."""
+
+
+class _Tasks(Registry):
+    """The jobs of a consumer's tasks. They have no limits, because Celery applies its own."""
+
+    def __init__(self, consumer: Any) -> None:
+        super().__init__()
+        self._consumer = consumer
+        self._add_tasks(list(consumer.app.tasks))
+        self.finders.append(self._find_reloaded)
+
+    def _add_tasks(self, names: Iterable[str]) -> None:
+        register(self._consumer.app, usual := Registry(), names)
+        for job in usual:
+            # The hook comes with every task, and the claimers of two shards may find the same one.
+            with suppress(DuplicateJobName):
+                self.add(job if job.name == SETTLE else replace(job, limits=(), pool=PROCESSES))
+
+    def _find_reloaded(self, name: str) -> JobDefinition | None:
+        """Find a task that ``pool_restart`` or a test's ``worker.reload()`` has added."""
+        if name in self._consumer.strategies:
+            self._add_tasks([name])
+        return self.peek(name)
+
+    def explain_missing(self, name: str) -> str:
+        """Return the error message for a job that is none of the app's tasks."""
+        return (
+            f"This celery worker has no task named {name!r}. If that is a @job, give it a queue "
+            "that only pgjobs_worker serves."
+        )

@@ -1,0 +1,51 @@
+"""Unblock jobs after the caller's transaction commits, since it may have opened their gates."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...conf import get_settings
+from ...store.gates.unblocking import record_changes
+from ..guards.privileges import may_unblock_jobs
+from ..waking import wake_queues
+from .dependents import watch
+from .unblocking import unblock_waiting
+
+#: Tries to mark a parent whose row is locked (by its claim, say), and the seconds between them.
+_TRIES: Final = 10
+_PAUSE: Final = 0.01
+
+#: The gates that each connection's transaction has touched. Its first commit hook checks them all.
+#: Gates from rolled-back work stay in the set, which is harmless.
+_noted: WeakKeyDictionary[BaseDatabaseWrapper, set[str]] = WeakKeyDictionary()
+
+
+def unblock_after_commit(gates: Iterable[str]) -> None:
+    """Check these gates after the commit. If this process can't, the maintenance process does."""
+    wanted = set(gates)
+    if not wanted:
+        return
+    alias = get_settings().database
+    record_changes(connections[alias], wanted)
+    _noted.setdefault(connections[alias], set()).update(wanted)
+    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
+    transaction.on_commit(lambda: _unblock(alias), using=alias, robust=True)
+
+
+def _unblock(alias: str) -> None:
+    connection = connections[alias]
+    gates = _noted.pop(connection, None)
+    # Inside a transaction, the locks would be held until the caller's next commit.
+    if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
+        return
+    for _ in range(_TRIES):
+        if watch(connection, gates):
+            break
+        time.sleep(_PAUSE)
+    wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)

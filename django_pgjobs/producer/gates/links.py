@@ -1,0 +1,133 @@
+"""Link new jobs to their batch and to the jobs that they depend on."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...conf import get_settings
+from ...exceptions import EnqueueError, InvalidOption
+from ...store.enqueue import NewJob
+from ...store.execute import JobId
+from ...store.gates.batches import find_outsiders, hold_batch, join_batch, read_outsiders
+from ...store.gates.dependencies import Dependency, add_dependencies, id_of
+from ..keys.succession import follow_successors
+from .after_commit import unblock_after_commit
+
+_PROBLEMS: Final = {
+    "unknown": "There is no batch {batch}. It was rolled back, its transaction has not committed "
+    "yet, or it is older than the history's retention.",
+    "ended": "Batch {batch} has finished. You can add jobs in the transaction that creates it, or "
+    "while it has an unfinished member.",
+    "circle": "A job in batch {batch} would wait for a job that may itself wait for the batch. It "
+    "can only wait for other members of the batch, and for jobs older than the batch.",
+}
+
+
+def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
+    """Link jobs that were just inserted in the same transaction.
+
+    Raises:
+        EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
+    """
+    new = {job.new_batch_id for _, job in jobs if job.new_batch_id}
+    if parent_ids := {one.parent_id for _, job in jobs for one in job.dependencies}:
+        batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
+        outsiders = {one.batch_id: one.job_ids for one in batches}
+        gates = _add_parents(connection, _dependencies_of(connection, jobs, outsiders))
+        # A new batch can't end before its callbacks are visible, so its last member unblocks them.
+        unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
+    for batch_id, ids in _by_batch(jobs).items():
+        if batch_id not in new:
+            hold_batch(connection, batch_id)
+        problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
+        if problems:
+            hint = _shard_hint() if problems[0] == "unknown" else ""
+            raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
+
+
+def check_members(connection: BaseDatabaseWrapper, found: Sequence[tuple[JobId, NewJob]]) -> None:
+    """Check that existing jobs, which held the keys of new ones, are in the requested batches.
+
+    Raises:
+        EnqueueError: the batch would not wait for one of them. The caller rolls back.
+    """
+    for batch_id, ids in _by_batch(found).items():
+        for job_id in find_outsiders(connection, batch_id, ids):
+            raise EnqueueError(
+                f"Job {job_id} has the same key as a new job for batch {batch_id}, but is not in "
+                "that batch, so the batch would not wait for it. Enqueue the job without the "
+                f"batch, or try again when job {job_id} has finished."
+            )
+
+
+def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
+    batches: dict[int, list[JobId]] = defaultdict(list)
+    for job_id, job in jobs:
+        if job_id and job.batch_id is not None:
+            batches[job.batch_id].append(job_id)
+    return batches
+
+
+def _dependencies_of(
+    connection: BaseDatabaseWrapper,
+    jobs: Sequence[tuple[JobId, NewJob]],
+    outsiders: Mapping[int, Sequence[JobId]],
+) -> Sequence[tuple[JobId, Dependency]]:
+    # Successors come first, because one may also be an outsider.
+    named: dict[JobId, list[Dependency]] = defaultdict(list)
+    given = [(job_id, one) for job_id, job in jobs for one in job.dependencies]
+    for job_id, one in follow_successors(connection, given):
+        named[job_id].append(one)
+    wanted = [
+        (job_id, one) for job_id, job in jobs for one in _parents_of(job, named[job_id], outsiders)
+    ]
+    return follow_successors(connection, wanted) if any(outsiders.values()) else wanted
+
+
+def _parents_of(
+    job: NewJob, named: Sequence[Dependency], outsiders: Mapping[int, Sequence[JobId]]
+) -> list[Dependency]:
+    """Return a job's parents, adding the non-members that hold keys of its parent batches.
+
+    Raises:
+        InvalidOption: a parent would have to both succeed and fail.
+    """
+    parents = {one.parent_id: one for one in named}
+    for batch in named:
+        for job_id in outsiders.get(batch.parent_id, ()):
+            implied = Dependency(job_id, False, batch.wants)
+            known = parents.get(job_id, implied)
+            if (known.wants, batch.wants) == ("failure", "success"):
+                raise InvalidOption(
+                    f"{job.job_name} waits for job {job_id} to fail, but also for it to succeed, "
+                    f"because it holds the key of a job in batch {batch.parent_id}."
+                )
+            parents[job_id] = known.stricter(implied)
+    return list(parents.values())
+
+
+def _add_parents(
+    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+) -> list[str]:
+    """Block jobs until their parents have finished, and return the gates where they wait."""
+    added = add_dependencies(connection, wanted)
+    for one in added:
+        if one.missing_id is not None:
+            raise EnqueueError(
+                f"There is no job or batch {one.missing_id} to wait for. It was rolled back, its "
+                "transaction has not committed yet, or it is older than the history's retention. "
+                "Enqueue both in one transaction, or this one after the other has committed."
+                + _shard_hint()
+            )
+    return [one.gate for one in added if one.gate is not None]
+
+
+def _shard_hint() -> str:
+    settings = get_settings()
+    if not settings.shards:
+        return ""
+    return f" It may also be on another shard: the new job belongs on {settings.database!r}."

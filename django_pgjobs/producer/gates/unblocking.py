@@ -1,0 +1,89 @@
+"""Unblocking: make blocked jobs pending when their limit, group or dependencies let them start.
+
+An unblocked job is claimed like any other and its gates are checked again. So any process may do
+this at any time, and may die halfway: the maintenance process rechecks the gates that changed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from ... import signals
+from ...schema.gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
+from ...states import SUPERSEDED_BY, EndReason, JobStatus
+from ...store.administer import CancelledJob, Cause, cancel_jobs
+from ...store.children import check_children
+from ...store.execute import Executor, JobId, open_transaction
+from ...store.gates.unblocking import UnblockedLimit, unblock_groups, unblock_limits
+from ...store.replacement import hand_over_dependents, lock_duplicates
+from .dependents import unblock_dependents
+
+#: The most gates to check in one call.
+GATES_AT_MOST: Final = 500
+
+
+@dataclass(frozen=True, slots=True)
+class Unblocked:
+    """How many jobs became pending in each queue, and the current state of the limits checked."""
+
+    queues: Counter[str]
+    limits: list[UnblockedLimit]
+
+
+def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
+    """Unblock the jobs that may start now. ``gates`` maps each gate to its last served tenant."""
+    if SUPERSEDED in gates:
+        with open_transaction(connection):
+            cancelled, held_up = cancel_superseded(connection)
+        if ids := [job.id for job in cancelled]:
+            signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
+        gates = {**dict.fromkeys(held_up, 0), **gates}
+    limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
+    groups = [gate for gate in gates if gate.startswith(GROUP)]
+    parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+    opened = unblock_limits(connection, limits) if limits else []
+    queues = Counter(queue for limit in opened for queue in limit.queues)
+    if groups:
+        queues.update(unblock_groups(connection, groups))
+    if parents:
+        queues.update(unblock_dependents(connection, parents))
+    return Unblocked(queues, opened)
+
+
+def cancel_superseded(
+    connection: Executor, among: list[JobId] | None = None
+) -> tuple[list[CancelledJob], list[str]]:
+    """Cancel superseded jobs in the open transaction. Return them, and the gates they held up."""
+    jobs = hand_over_dependents(connection, among)
+    if not jobs:
+        return [], []
+    ids = [job.id for job in jobs]
+    names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
+    reasons = [f"{SUPERSEDED_BY}{name}." for name in names]
+    causes = {job.id: Cause(EndReason.SUPERSEDED, job.successor_id) for job in jobs}
+    cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids, causes=causes)
+    return cancelled, [gate for job in jobs for gate in job.gates]
+
+
+def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Cause]:
+    """Lock jobs without waiting, and map those that are to be cancelled to their workflows."""
+    # The check follows the lock, or it could miss a request that has just debounced into the job.
+    workflows = check_children(connection, lock_duplicates(connection, ids))
+    return {child: Cause(EndReason.WORKFLOW_CANCELLED, one) for child, one in workflows.items()}
+
+
+def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[CancelledJob]:
+    """Apply earlier calls of ``cancel(children=True)`` to jobs, unless they are locked."""
+    with open_transaction(connection):
+        children = lock_children(connection, ids)
+        superseded, _ = cancel_superseded(connection, list(children))
+        reasons = [f"Cancelled with its workflow, job {one.id}." for one in children.values()]
+        found = superseded + cancel_jobs(
+            connection, list(children), reason=reasons, causes=children
+        )
+    if ended := [job.id for job in found if job.status != JobStatus.RUNNING]:
+        signals.jobs_cancelled.send_robust(None, job_ids=ended, reason="cancelled")
+    return found

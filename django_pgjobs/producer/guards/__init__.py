@@ -1,0 +1,1 @@
+"""What an enqueue checks or warns about: quotas, privileges, secrets and common mistakes."""

@@ -1,0 +1,53 @@
+"""Privileges of the producer's database role, which may be allowed little more than to enqueue."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...store.failures import noting_failure
+from ...store.gates.unblocking import may_unblock
+from ...store.roles import may_call_insert, may_read_results, with_insert_functions
+
+#: The answers for each connection.
+_known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+_readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+
+
+def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether this role may unblock jobs. If not, maintenance does so within a second."""
+    wrapper.ensure_connection()
+    connection = wrapper.connection
+    if connection not in _known:
+        _known[connection] = may_unblock(wrapper)
+    return _known[connection]
+
+
+def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether this role may read the progress, results and errors of jobs."""
+    wrapper.ensure_connection()
+    connection = wrapper.connection
+    if connection not in _readers:
+        _readers[connection] = _ask(wrapper, may_read_results)
+    return _readers[connection]
+
+
+def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether the functions for single enqueues have been migrated and granted."""
+    database = (wrapper.alias, wrapper.settings_dict["NAME"])
+    if database not in with_insert_functions and _ask(wrapper, may_call_insert):
+        with_insert_functions.add(database)
+    return database in with_insert_functions
+
+
+def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], bool]) -> bool:
+    wrapper.close_if_health_check_failed()
+    wrapper.ensure_connection()
+    wrapper.validate_no_broken_transaction()
+    # Not through Django, or a test's count of queries would depend on the tests before it.
+    with noting_failure(wrapper), wrapper.wrap_database_errors:
+        return check(wrapper.connection)

@@ -1,0 +1,99 @@
+"""Encrypt a job's arguments and scan them for secrets before they are stored."""
+
+from __future__ import annotations
+
+import json
+import logging
+from functools import cache
+from typing import Any, Final
+
+from ...conf import get_settings
+from ...definitions.arguments.encryption import encrypt_arguments
+from ...definitions.arguments.masking import name_positions, task_parameters
+from ...definitions.arguments.old_workers import guard_payload
+from ...definitions.arguments.payloads import encode
+from ...definitions.arguments.protection import names_to_encrypt
+from ...definitions.arguments.secret_values import find_secret, find_suspect, has_secret_link
+from ...definitions.definition import JobDefinition
+from ...exceptions import InvalidPayload
+
+logger = logging.getLogger("django_pgjobs")
+
+_ADVICE: Final = (
+    "looks like a password or a key, which would be readable in the database, its replicas and "
+    "its backups. Pass a reference to it and look it up when the job runs"
+)
+_ENCRYPT: Final = "encrypt the argument: @job(encrypt=…)"
+
+
+def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
+    """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
+
+    The result has the guard of ``old_workers`` if it needs one.
+
+    Raises:
+        InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
+        ImproperlyConfigured: there is no key to encrypt with.
+    """
+    conf, plain = get_settings(), payload
+    if definition.encrypt or (conf.encrypt and definition.encrypt is None):
+        arguments = json.loads(payload)
+        names = names_to_encrypt(definition, arguments, by_default=conf.encrypt)
+        if names:
+            encrypted = encrypt_arguments(
+                arguments, names, job_name=definition.name, tenant_id=tenant_id
+            )
+            payload = encode(encrypted)
+    if conf.secrets != "allow" and (name := find_secret(payload)) is not None:
+        _report_secret(
+            f"The argument {name!r} of {definition.name} {_ADVICE}, or {_ENCRYPT}.", name
+        )
+    elif not definition.is_foreign and (
+        definition.name in task_parameters or has_secret_link(payload)
+    ):
+        warn_of_arguments(definition.name, json.loads(payload))
+    return guard_payload(payload, plain)
+
+
+def safeguard_meta(meta: str, job_name: str) -> None:
+    """Check the project's meta for secrets, since it is never encrypted.
+
+    Raises:
+        InvalidPayload: as ``safeguard``.
+    """
+    if get_settings().secrets == "allow" or (
+        find_secret(meta) is None and not has_secret_link(meta)
+    ):
+        return
+    data = json.loads(meta).get("data", {})
+    if (name := find_secret(encode(data))) is not None:
+        _report_secret(f"The meta {name!r} of {job_name} {_ADVICE}.", name)
+    elif (name := find_suspect(data)) is not None:
+        _warn_once(f"The meta {name!r} of {job_name} {_ADVICE}.", "allow")
+
+
+def warn_of_arguments(job_name: str, arguments: dict[str, Any]) -> None:
+    """Warn if an argument looks like a secret, in the cases that ``refuse`` doesn't cover."""
+    if get_settings().secrets == "allow":
+        return
+    if isinstance(args := arguments.get("args"), list):
+        arguments = name_positions(args, task_parameters.get(job_name, ())) | arguments
+    if (name := find_suspect(arguments)) is not None:
+        warn_of_secret(job_name, name)
+
+
+def warn_of_secret(job_name: str, name: str) -> None:
+    """Warn once of an argument, with the remedies that also work for tasks and events."""
+    remedies = "encrypt it with PGJOBS['ENCRYPT'], or expire it with PGJOBS['JOB_RETENTION']"
+    _warn_once(f"The argument {name!r} of {job_name} {_ADVICE}, {remedies}.", "allow")
+
+
+def _report_secret(problem: str, name: str) -> None:
+    if get_settings().secrets == "refuse":
+        raise InvalidPayload(problem, argument=name)
+    _warn_once(problem, "allow or reject")
+
+
+@cache
+def _warn_once(problem: str, choices: str) -> None:
+    logger.warning("%s Set PGJOBS['SECRETS'] to %s such values.", problem, choices)

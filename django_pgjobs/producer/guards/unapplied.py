@@ -1,0 +1,119 @@
+"""Warnings about options that an enqueue accepts, but doesn't apply."""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any, Final
+
+from ...store.enqueue import NewJob
+from ...store.execute import Executor
+from ...store.keys import StoredOptions, read_options
+from ..handles.enqueued import EnqueuedJob
+from ..options import EnqueueOptions, aware
+
+logger = logging.getLogger("django_pgjobs")
+
+_TIMES: Final = ("at", "delay", "expires")
+_CHECKED: Final = (*_TIMES, "queue", "priority", "max_attempts", "tags", "meta", "idempotency_key")
+_URGENCY: Final = frozenset({"at", "delay", "queue", "priority"})
+
+#: The job names that ``warn_if_dropped`` has reported.
+_reported: Final[set[str]] = set()
+
+
+def given_options(options: EnqueueOptions) -> dict[str, Any]:
+    """Return the options that the caller has passed, of those that may not apply."""
+    return {name: one for name in _CHECKED if (one := getattr(options, name)) not in (None, ())}
+
+
+def warn_unapplied(name: str, options: str, reason: str) -> None:
+    """Log that the job called ``name`` didn't get some options."""
+    logger.warning("An enqueue of %s did not apply %s. %s", name, options, reason)
+
+
+def warn_if_kept(connection: Executor, enqueued: Iterable[tuple[NewJob, EnqueuedJob]]) -> None:
+    """Warn if jobs that got new arguments differ from the options that came with those."""
+    replaced = {
+        one.id: job
+        for job, one in enqueued
+        if one.outcome == "replaced" and job.given and job.given.keys() != {"idempotency_key"}
+    }
+    for row in read_options(connection, replaced) if replaced else ():
+        job = replaced[row.id]
+        if kept := _kept(job, row):
+            advice = "To change that, cancel it and enqueue another."
+            if set(kept) <= set(_TIMES):
+                advice = "Set PGJOBS['FULL_REPLACE'], or call reschedule() for a new time."
+            warn_unapplied(job.job_name, ", ".join(kept), f"Job {row.id} keeps its own. {advice}")
+        if "max_attempts" in (job.given or ()):
+            _warn_about_attempts(job.job_name, job.max_attempts)
+        if job.sets_time and row.expires_at and row.expires_at <= row.scheduled_at:
+            message = "Job %d (%s) now expires before it is due. Pass a later expires."
+            logger.warning(message, row.id, job.job_name)
+
+
+def warn_if_dropped(connection: Executor, enqueued: Iterable[tuple[NewJob, EnqueuedJob]]) -> None:
+    """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
+    found = {
+        one.id: job
+        for job, one in enqueued
+        if job.given
+        and one.outcome == "found"
+        and not (job.key_policy and job.key_policy.replaces)
+        and not _URGENCY.isdisjoint(job.given)
+        and job.job_name not in _reported
+    }
+    for row in read_options(connection, found) if found else ():
+        job = found[row.id]
+        if job.job_name not in _reported and (dropped := _dropped(job, row)):
+            _reported.add(job.job_name)
+            reason = (
+                f"It is a duplicate of job {row.id}, which keeps its own. Use another key for "
+                "a second job, or reschedule() for a new time. This is logged only once."
+            )
+            warn_unapplied(job.job_name, ", ".join(dropped), reason)
+
+
+def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    due, now = aware(row.scheduled_at), datetime.now(UTC)
+    # A retry overwrites the time that the job was enqueued for.
+    is_waiting = row.started_at is None
+    delay = due.astimezone(UTC) - aware(row.created_at)
+    differs = {
+        "at": is_waiting and max(job.scheduled_at or now, now) != max(due, now),
+        "delay": is_waiting and delay != job.delay,
+        "queue": job.queue != row.queue,
+        "priority": job.priority != row.priority,
+    }
+    return [name for name in job.given or () if differs.get(name)]
+
+
+def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
+    given, old, new = job.given or {}, json.loads(row.meta or "{}"), json.loads(job.meta or "{}")
+    due = aware(row.scheduled_at)
+    expiry = due + job.expires_in if job.expires_in else job.expires_at
+    applies = {
+        "at": job.sets_time or job.scheduled_at == due,
+        "delay": job.sets_time,
+        "expires": job.sets_expiry or expiry == (row.expires_at and aware(row.expires_at)),
+        "queue": job.queue == row.queue,
+        "priority": job.priority == row.priority,
+        "tags": set(new.get("tags", ())) <= set(old.get("tags", ())),
+        # The values of META_PROCESSORS, such as a request id, are expected to differ.
+        "meta": all(
+            old.get("data", {}).get(key) == new.get("data", {}).get(key)
+            for key in given.get("meta", ())
+        ),
+    }
+    return [name for name in given if not applies.get(name, True)]
+
+
+# Only once, because a producer may not read the stored value, which is usually the same.
+@lru_cache(maxsize=1000)
+def _warn_about_attempts(name: str, max_attempts: int) -> None:
+    reason = "A job that gets new arguments keeps its own, which may differ."
+    warn_unapplied(name, f"max_attempts={max_attempts}", reason)

@@ -1,0 +1,51 @@
+"""Detect a decorator above ``@job``. Workers call the function that ``@job`` got, without it."""
+
+from __future__ import annotations
+
+import gc
+import sys
+from inspect import getattr_static
+from types import FunctionType, MethodType, ModuleType
+from typing import Any, Final
+
+from ...definitions.definition import JobDefinition
+
+#: How many references may lie between a wrapper and the job. A decorator adds two or three.
+_DEPTH: Final = 8
+
+#: How many objects are examined at each depth.
+_WIDTH: Final = 200
+
+
+def is_wrapped(definition: JobDefinition) -> bool:
+    """Return whether the name of a job's function is bound to a wrapper around the job."""
+    # The app registry is not ready when the checks import this module.
+    from ..jobs import JobRequest  # noqa: PLC0415
+
+    bound: Any = sys.modules.get(definition.function.__module__)
+    for name in definition.function.__qualname__.split("."):
+        bound = getattr_static(bound, name, None)
+    if type(bound) is staticmethod:
+        bound = bound.__func__
+    if type(bound) is MethodType:
+        # Such as the job's enqueue.
+        return False
+    # Not isinstance(), because a proxy poses as the job.
+    if issubclass(type(bound), JobRequest) or bound is definition.function or not callable(bound):
+        return False
+    reached: list[Any] = [bound]
+    for _ in range(_DEPTH):
+        reached = [part for one in reached for part in _held_by(one)][:_WIDTH]
+        if any(
+            issubclass(type(one), JobRequest) and one.definition is definition for one in reached
+        ):
+            return True
+    return False
+
+
+def _held_by(value: Any) -> list[Any]:
+    """Return the objects that ``value`` holds, without running its code."""
+    if type(value) is FunctionType:
+        # Not its globals, through which any function of the module reaches the job.
+        return [vars(value).get("__wrapped__"), *(value.__closure__ or ())]
+    return [] if issubclass(type(value), type | ModuleType) else gc.get_referents(value)

@@ -1,0 +1,51 @@
+"""A job's output as server-sent events.
+
+A browser reconnects whenever a stream ends, and sends the id of the last event that it has got.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import asdict
+from typing import Final
+
+from django.db import Error
+
+from ...exceptions import JobNotFound, ShardUnavailable
+from .following import is_outage
+from .output import JobOutput
+
+#: The id of the last event.
+END: Final = "end"
+
+
+def events_of(outputs: Iterator[JobOutput]) -> Iterator[str]:
+    """Yield an event for each output of a follower."""
+    try:
+        yield from map(_event, outputs)
+    except (JobNotFound, ShardUnavailable, Error) as error:
+        yield _ending(error)
+
+
+async def aevents_of(outputs: AsyncIterator[JobOutput]) -> AsyncIterator[str]:
+    """Async version of ``events_of``."""
+    try:
+        async for output in outputs:
+            yield _event(output)
+    except (JobNotFound, ShardUnavailable, Error) as error:
+        yield _ending(error)
+
+
+def _event(output: JobOutput) -> str:
+    event_id = END if output.is_finished else output.position
+    return f"id: {event_id}\nretry: 1000\ndata: {json.dumps(asdict(output))}\n\n"
+
+
+def _ending(error: Exception) -> str:
+    if isinstance(error, JobNotFound):
+        return f"event: gone\nid: {END}\ndata: null\n\n"
+    if is_outage(error):
+        # After an error status, the browser would never try again.
+        return "retry: 1000\n\n"
+    raise error

@@ -1,0 +1,282 @@
+"""The methods of ``EnqueuedJob`` that read and follow a job's output."""
+
+from __future__ import annotations
+
+import os
+import threading
+from asyncio import wrap_future
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from concurrent.futures import Future
+from contextvars import Context
+from dataclasses import replace
+from math import inf
+from time import monotonic, sleep
+from typing import Final
+
+from asgiref.sync import sync_to_async
+from django.db import Error, connections
+
+from ...conf import get_settings
+from ...definitions.attempts.context import running_job
+from ...definitions.attempts.persistence import is_in_transaction
+from ...definitions.attempts.sealing import UNREADABLE
+from ...exceptions import ShardUnavailable
+from ...parsing import Duration
+from ...shards import on_shard
+from ...store.execute import JobId
+from ...store.outages import connection_of, is_unavailable
+from ..guards.mistakes import sync_only
+from ..guards.row_security import find_tenant_settings, reading_as
+from .output import JobOutput, Reader, find_output, parse_position
+from .polling import check_may_wait, deadline_after, read_job
+
+#: Seconds. A web server only notices that its client has gone when it has something to send.
+_YIELD_AT_LEAST_EVERY: Final = 15.0
+
+#: Seconds between the reads of a sync follower during an outage.
+_RECONNECT_EVERY: Final = 1.0
+
+
+#: Seconds between the reads of a follower.
+POLL_EVERY: Final = 0.1
+
+_Requests = dict[Future[JobOutput | None], Reader]
+
+#: Under row-level security, a query sees the jobs of only one tenant.
+_ByTenant = dict[str | None, _Requests]
+
+#: By process id and alias, while their thread runs. A forked child doesn't have its parent's.
+_requests: Final[dict[tuple[int, str], _ByTenant]] = {}
+_lock: Final = threading.Lock()
+
+
+class BaseEnqueuedJob:
+    """What the handler writes with ``context.write()``."""
+
+    __slots__ = ()
+
+    id: JobId
+
+    @sync_only("aread_output")
+    def read_output(self, after: str | None = None) -> JobOutput:
+        """Read what the handler has written with ``context.write()``.
+
+        Args:
+            after: the ``position`` of an earlier read. Defaults to the beginning.
+
+        Raises:
+            JobNotFound: as for ``refresh``.
+        """
+        return _read((self.id, parse_position(after)), {})[1]
+
+    async def aread_output(self, after: str | None = None) -> JobOutput:
+        """Call ``read_output`` from async code."""
+        return await sync_to_async(self.read_output)(after)
+
+    def follow_output(
+        self, after: str | None = None, *, timeout: Duration = inf
+    ) -> Iterator[JobOutput]:
+        """Yield the output so far, then each change of text or status, until the job finishes.
+
+        After 15 seconds without a change, it yields an empty text, to keep the stream alive.
+        Once it has begun, it also waits through a database outage. Under row-level security, it
+        keeps the tenant that is set when you call it.
+
+        Args:
+            after: as for ``read_output``.
+            timeout: stop after this long, even if the job isn't finished.
+
+        Raises:
+            TransactionManagementError: as for ``wait``.
+            JobNotFound: as for ``refresh``.
+        """
+        tenants = find_tenant_settings()
+
+        def follow() -> Iterator[JobOutput]:
+            follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
+            yield from follower.accept(follower.read())
+            while not follower.is_done:
+                sleep(POLL_EVERY)
+                yield from follower.accept(follower.read())
+
+        return follow()
+
+    def afollow_output(
+        self, after: str | None = None, *, timeout: Duration = inf
+    ) -> AsyncIterator[JobOutput]:
+        """Like ``follow_output``, with one database connection for all followers in the process.
+
+        It first closes the request's idle connections, as the end of a request would.
+        """
+        tenants = find_tenant_settings()
+
+        async def follow() -> AsyncIterator[JobOutput]:
+            follower = _Follower(self.id, after, timeout, tenants, self._invalidate)
+            while not follower.is_done:
+                for output in follower.accept(await follower.aread()):
+                    yield output
+
+        return follow()
+
+    def _invalidate(self) -> None:
+        raise NotImplementedError
+
+
+def follow_in_request(job_id: int, after: str | None, timeout: Duration) -> Iterator[JobOutput]:
+    """Like ``afollow_output``, for a thread of a web server."""
+    follower = _Follower(job_id, after, timeout, find_tenant_settings(), lambda: None)
+
+    def follow() -> Iterator[JobOutput]:
+        while not follower.is_done:
+            yield from follower.accept(follower.read_shared())
+
+    return follow()
+
+
+def is_outage(error: Exception) -> bool:
+    """Return whether a read has failed because the job's database is unreachable."""
+    return isinstance(error, ShardUnavailable) or is_unavailable(error)
+
+
+class _Follower:
+    def __init__(
+        self,
+        job_id: int,
+        after: str | None,
+        timeout: Duration,
+        tenants: Mapping[str, str],
+        on_finish: Callable[[], None],
+    ) -> None:
+        self._tenants, self._on_finish = tenants, on_finish
+        self._id, self._at = job_id, parse_position(after)
+        self._ends_at, self._yield_at = deadline_after(timeout), -inf
+        self._alias: str | None = None
+        self._last: JobOutput | None = None
+        self.is_done = False
+
+    def accept(self, output: JobOutput) -> list[JobOutput]:
+        """Move past a read. Return it if it is worth yielding."""
+        before, self._at = self._at, parse_position(output.position)
+        has_new_status = self._last is not None and self._last.status != output.status
+        self._last = output
+        self.is_done = output.is_finished or monotonic() >= self._ends_at
+        if output.is_finished:
+            self._on_finish()
+        is_news = output.text or output.is_restart or output.is_cut > before.is_cut
+        if not (is_news or has_new_status or output.is_finished or monotonic() >= self._yield_at):
+            return []
+        self._yield_at = monotonic() + _YIELD_AT_LEAST_EVERY
+        return [output]
+
+    def read(self) -> JobOutput:
+        try:
+            self._alias, output = _read((self._id, self._at), self._tenants)
+        except (Error, ShardUnavailable) as error:
+            unchanged = self._excuse(error)
+            if broken := connection_of(error):
+                broken.close()
+            sleep(_RECONNECT_EVERY)
+            return unchanged
+        if not output.is_finished:
+            check_may_wait(self._id, self._alias)
+        return output
+
+    def read_shared(self) -> JobOutput:
+        polled = None
+        if self._alias is not None:
+            try:
+                polled = self._join_poll(self._alias).result()
+            except Error as error:
+                return self._excuse(error)
+        return polled or self._read_and_disconnect()
+
+    async def aread(self) -> JobOutput:
+        polled = None
+        if self._alias is not None:
+            try:
+                polled = await wrap_future(self._join_poll(self._alias))
+            except Error as error:
+                return self._excuse(error)
+        # The caller's connection finds the job's shard, and can see a test's transaction.
+        return polled or await sync_to_async(self._read_and_disconnect)()
+
+    def _join_poll(self, alias: str) -> Future[JobOutput | None]:
+        return join_next_poll(alias, (self._id, self._at), self._tenants.get(alias))
+
+    def _excuse(self, error: Exception) -> JobOutput:
+        """Treat an outage as a read without news. A browser gives up if its reconnect fails."""
+        if self._last and is_outage(error):
+            return replace(self._last, text="", is_restart=False)
+        raise error
+
+    def _read_and_disconnect(self) -> JobOutput:
+        try:
+            return self.read()
+        finally:
+            # Under ASGI, Django would keep them until the response ends. A worker manages its own.
+            for connection in connections.all(initialized_only=True):
+                if not (running_job() or is_in_transaction(connection)):
+                    connection.close()
+
+
+def _read(reader: Reader, tenants: Mapping[str, str]) -> tuple[str, JobOutput]:
+    def find() -> tuple[str, JobOutput] | None:
+        alias = get_settings().database
+        with reading_as(tenants.get(alias), alias):
+            (output,) = find_output([reader])
+        return None if output is None else (alias, output)
+
+    return read_job(reader[0], find)
+
+
+# Output poller: one thread and one connection for all async readers of a database.
+
+
+def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[JobOutput | None]:
+    """Return the future result of ``find_output`` for a reader with this tenant setting."""
+    key, future = (os.getpid(), alias), Future[JobOutput | None]()
+    with _lock:
+        if key not in _requests:
+            # A thread may inherit context variables, which belong to one request.
+            run = Context().run
+            threading.Thread(
+                target=run, args=(_run, key), name="pgjobs-output", daemon=True
+            ).start()
+        _requests.setdefault(key, {}).setdefault(tenant, {})[future] = reader
+    return future
+
+
+def _run(key: tuple[int, str]) -> None:
+    while by_tenant := _take_next(key):
+        for tenant, requests in by_tenant.items():
+            wanted = {one: requests[one] for one in requests if one.set_running_or_notify_cancel()}
+            _answer(key[1], wanted, tenant)
+    connections.close_all()
+
+
+def _take_next(key: tuple[int, str]) -> _ByTenant:
+    sleep(POLL_EVERY)
+    with _lock:
+        if requests := _requests.pop(key):
+            _requests[key] = {}
+        return requests
+
+
+def _answer(alias: str, requests: _Requests, tenant: str | None) -> None:
+    try:
+        with on_shard(alias), reading_as(tenant, alias):
+            found = find_output(list(requests.values()))
+    except UNREADABLE as error:
+        # Only the readers of that job get the error.
+        for future, reader in requests.items():
+            if len(requests) == 1:
+                future.set_exception(error)
+            else:
+                _answer(alias, {future: reader}, tenant)
+    except BaseException as error:  # otherwise the readers would wait forever
+        for future in requests:
+            future.set_exception(error)
+        connections.close_all()
+    else:
+        for future, output in zip(requests, found, strict=True):
+            future.set_result(output)

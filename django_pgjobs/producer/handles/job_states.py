@@ -1,0 +1,109 @@
+"""Read what a handle shows of its job, for one job or for many.
+
+Models are imported late, because they aren't loaded yet when this module is imported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from django.db import connections
+from django.db.models import QuerySet
+
+from ...conf import get_settings
+from ...definitions.attempts.progress import JobProgress, progress_of
+from ...definitions.attempts.results import read_result
+from ...definitions.attempts.sealing import UNREADABLE
+from ...exceptions import ResultNotStored
+from ...shards import ask_for_many
+from ...states import JobStatus
+from ...store.failures import noting_failure
+from ..guards.privileges import may_read_details
+from .polling import read_job
+
+#: The most ids in one statement.
+_BATCH_SIZE: Final = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class JobState:
+    """A snapshot of a job. Without ``has_details``, it lacks the progress, result and error."""
+
+    name: str
+    tenant_id: int
+    status: JobStatus
+    database: str
+    has_details: bool = False
+    progress: JobProgress | None = None
+    result: Any = None
+    error: str | None = None
+    unreadable: Any = None
+
+
+def read_state(job_id: int, *, needs_details: bool = False) -> JobState:
+    """Return the state of a job on any shard, or raise JobNotFound."""
+    return read_job(job_id, lambda: _find_state(job_id, needs_details=needs_details))
+
+
+def read_states(job_ids: Iterable[int]) -> dict[int, JobState]:
+    """Return the states of the jobs that exist, by id."""
+    # Neighboring ids tend to share a partition of the history.
+    ids = sorted(set(job_ids))
+    states: dict[int, JobState] = {}
+    for start in range(0, len(ids), _BATCH_SIZE):
+        states |= ask_for_many(ids[start : start + _BATCH_SIZE], _find_states)
+    return states
+
+
+def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
+    from ...models.jobs import find_among, find_errors  # noqa: PLC0415
+
+    connection = connections[get_settings().database]
+    has_details = needs_details or may_read_details(connection)
+    with noting_failure(connection):
+        if (job := find_among(_tables(has_details=has_details), job_id)) is None:
+            return None
+        error = find_errors(job).get(job.id) if has_details else None
+    return _state_of(job, error, has_details=has_details)
+
+
+def _find_states(ids: list[int]) -> dict[int, JobState]:
+    from ...models.bulk_lookups import find_many  # noqa: PLC0415
+    from ...models.jobs import find_errors  # noqa: PLC0415
+
+    connection = connections[get_settings().database]
+    has_details = may_read_details(connection)
+    with noting_failure(connection):
+        jobs = find_many(_tables(has_details=has_details), ids)
+        errors = find_errors(*jobs) if has_details else {}
+    return {job.id: _state_of(job, errors.get(job.id), has_details=has_details) for job in jobs}
+
+
+def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
+    from ...models.jobs import ActiveJob, CompletedJob  # noqa: PLC0415
+
+    # No other columns, so that a web process needs no access to the arguments.
+    details: dict[Any, tuple[str, ...]] = {
+        ActiveJob: ("progress", "claims", "generation", "created_at"),
+        CompletedJob: ("result", "error_message", "error_class"),
+    }
+    return {
+        model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
+        for model, names in details.items()
+    }
+
+
+def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
+    state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), get_settings().database)
+    if not has_details:
+        return state
+    stored = getattr(job, "result", None)
+    progress = progress_of(getattr(job, "progress", None))
+    state = replace(state, has_details=True, progress=progress, error=error)
+    try:
+        return replace(state, result=read_result(job.id, stored))
+    except (ResultNotStored, *UNREADABLE):
+        # Only reading the result raises, so the status needs no key.
+        return replace(state, unreadable=stored)

@@ -1,0 +1,86 @@
+"""Send a message to a job, in the caller's transaction. See ``JobContext.receive``."""
+
+from __future__ import annotations
+
+from collections import Counter
+from hashlib import sha256
+from typing import Any, NamedTuple
+from uuid import UUID
+
+from django.db import connections, transaction
+
+from ...conf import get_settings
+from ...definitions.steps.values import Owner, encode_limited, is_encrypted, name_problem
+from ...exceptions import InvalidPayload
+from ...parsing import from_numpy, short_repr
+from ...shards import ask_for, on_shard
+from ...store.steps import find_recipient, insert_message, resume_jobs
+from ..transactions import check_transactions
+from ..waking import wake_queues
+
+MessageKey = str | int | UUID | None
+
+
+class EncodedMessage(NamedTuple):
+    """A valid message, with its value as JSON and its key as a digest."""
+
+    name: str
+    text: str
+    key: str | None
+
+
+def send_message(job_id: int, name: str, value: Any, key: MessageKey = None) -> bool:
+    """Send a message, and return whether it was accepted.
+
+    Raises:
+        InvalidPayload: the name or the key is invalid, or the value can't be stored.
+        EnqueueError: the caller's transaction is not on the job's shard, or the job has too many
+            unread messages.
+    """
+    message = encode_message(name, value, key)
+    return bool(ask_for(job_id, lambda: write_message(job_id, message)))
+
+
+def encode_message(name: str, value: Any, key: MessageKey) -> EncodedMessage:
+    """Validate and encode a message, or raise InvalidPayload."""
+    if problem := name_problem(name):
+        raise InvalidPayload(problem)
+    key = from_numpy(key)
+    if key == "" or isinstance(key, bool) or not isinstance(key, str | int | UUID | None):
+        raise InvalidPayload(
+            f"The key of a message must be text, an integer or a UUID, not {short_repr(key)}."
+        )
+    # A key may be long, or personal data.
+    digest = None if key is None else sha256(ascii(str(key)).encode()).hexdigest()[:32]
+    return EncodedMessage(name, encode_limited(value, "message"), digest)
+
+
+def write_message(job_id: int, message: EncodedMessage) -> bool | None:
+    """Send an encoded message. Return None if the current shard has no such unfinished job."""
+    name, text, key = message
+    alias = get_settings().database
+    job = find_recipient(connections[alias], job_id)
+    if job is None:
+        return None
+    if get_settings().shards:
+        check_transactions([alias], "message")
+    owner, is_secret = Owner(job_id, job.tenant_id), is_encrypted(job.job_name)
+
+    def insert(stored_name: str) -> bool | None:
+        payload = owner.seal(stored_name, text, encrypts=is_secret)
+        return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
+
+    # The first message takes the plain name, for which it competes with the timeout of its wait.
+    is_accepted = insert(name)
+    if is_accepted is False and key is not None:
+        is_accepted = insert(f"{name}#{key}")
+    if is_accepted:
+        # Not before the commit, or the job could run without seeing the message.
+        transaction.on_commit(lambda: _resume(alias, job_id, name), using=alias, robust=True)
+    return is_accepted
+
+
+def _resume(alias: str, job_id: int, name: str) -> None:
+    """Resume the job if it waits for the message. If this misses it, maintenance does that."""
+    with on_shard(alias):
+        wake_queues(connections[alias], Counter(resume_jobs(connections[alias], [(job_id, name)])))

@@ -1,0 +1,60 @@
+"""A workflow's steps, as its handle shows them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from ...conf import get_connection
+from ...definitions.steps.values import Owner
+from ...shards import on_shard_of
+from ...store.failures import noting_failure
+
+if TYPE_CHECKING:
+    from ...models.steps import JobStep
+
+
+@dataclass(frozen=True, slots=True)
+class StepState:
+    """A step or a wait of a workflow.
+
+    Attributes:
+        name: its name in the handler.
+        kind: ``step``, ``sleep``, ``receive``, ``job`` or ``batch``.
+        status: ``finished``, ``failed``, ``timed_out``, ``waiting`` (the job is suspended here),
+            or ``unfinished`` (any other open wait).
+        started_at: when the job reached it.
+        finished_at: None for an open wait.
+        deadline: the end of a sleep, the timeout of a wait, or the next try of a failed step.
+        awaited_id: the job or batch that it waits for.
+        result: what a step has returned, or the value of a message. Otherwise None.
+    """
+
+    name: str
+    kind: str
+    status: str
+    started_at: datetime
+    finished_at: datetime | None
+    deadline: datetime | None
+    awaited_id: int | None
+    result: Any = field(repr=False)
+
+
+def read_step_states(job_id: int, **lookups: Any) -> list[StepState]:
+    """Return the matching steps of a job, in the order in which it reached them."""
+    # Models aren't loaded yet when this module is imported.
+    from ...models.steps import steps_with_status  # noqa: PLC0415
+
+    with on_shard_of(job_id), noting_failure(get_connection()):
+        return [
+            _state_of(step, step.status) for step in steps_with_status(job_id).filter(**lookups)
+        ]
+
+
+def _state_of(step: JobStep, status: str) -> StepState:
+    result = None
+    if step.result is not None and step.awaited_id is None:
+        result = Owner(step.job_id, step.tenant_id).read(step.name, step.result)
+    times = step.started_at, step.finished_at, step.deadline
+    return StepState(step.name, step.kind, status, *times, step.awaited_id, result)

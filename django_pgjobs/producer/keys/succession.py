@@ -1,0 +1,123 @@
+"""``FULL_REPLACE``: what becomes of the parents, children and dependents of a superseded job."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from secrets import token_urlsafe
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...conf import get_settings
+from ...definitions.attempts.context import claimed_meta, running_job
+from ...exceptions import InvalidOption
+from ...store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
+from ...store.execute import JobId
+from ...store.gates.dependencies import Dependency
+from ...store.keys import Duplicate, give_up_keys
+from ...store.replacement import (
+    find_cancelled,
+    find_followers,
+    find_successors,
+    inherit_parents,
+    list_parent_ids,
+    lock_duplicates,
+    wait_for_duplicates,
+)
+from ..gates.after_commit import unblock_after_commit
+from ..handles.enqueued import EnqueuedJob
+from .duplicates import started
+from .key_order import ContendedKeyError
+
+#: How far to follow a job whose successors have been superseded in turn.
+_SUCCESSORS_AT_MOST: Final = 1_000
+
+
+def take_over(
+    connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
+) -> None:
+    """Stop the work of the started duplicates, and give their parents to a job that was added."""
+    old = [one.id for one in started(duplicates)]
+    if (caller := running_job()) is not None and caller.id in old:
+        caller._has_replaced_itself = True  # noqa: SLF001
+    if not (old and get_settings().full_replace) or _is_called_by(old):
+        return
+    _cancel_children(connection, old, successor.id)
+    if successor.created and (parents := set(list_parent_ids(connection, old))):
+        # A parent that waits for an old job is going to wait for the new one.
+        unfinished = [one.id for one in started(duplicates) if one.state != "finished"]
+        parents -= set(find_followers(connection, parents, [*unfinished, successor.id]))
+        unblock_after_commit(inherit_parents(connection, successor.id, old, parents))
+
+
+def disown_cancelled(
+    connection: BaseDatabaseWrapper, holders: Collection[JobId], *, may_wait: bool
+) -> list[JobId]:
+    """Take the keys from the children that are about to be cancelled, and return those.
+
+    An enqueue that returned such a child would keep it alive, with its old arguments.
+
+    Raises:
+        ContendedKeyError: one of them has finished, or is locked.
+    """
+    if not (holders and get_settings().full_replace):
+        return []
+    if ids := list(check_children(connection, holders)):
+        lock = wait_for_duplicates if may_wait else lock_duplicates
+        if len(lock(connection, ids)) < len(ids):
+            raise ContendedKeyError
+        give_up_keys(connection, ids)
+    return ids
+
+
+def follow_successors(
+    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+) -> Sequence[tuple[JobId, Dependency]]:
+    """Return new jobs' dependencies, with its successor in place of each superseded parent.
+
+    Raises:
+        InvalidOption: a successor would have to both succeed and fail.
+    """
+    if not get_settings().full_replace:
+        return wanted
+    edges = {(job_id, one.parent_id): one for job_id, one in wanted}
+    ids = {one.parent_id for _, one in wanted if not one.is_batch}
+    for _ in range(_SUCCESSORS_AT_MOST):
+        if not (ids and (cancelled := find_cancelled(connection, ids))):
+            break
+        successors = find_successors(connection, cancelled)
+        # A job can wait only for older ones.
+        moves = [edge for edge in edges if successors.get(edge[1], edge[0]) < edge[0]]
+        moved = [
+            (edge[0], replace(edges.pop(edge), parent_id=successors[edge[1]])) for edge in moves
+        ]
+        for job_id, one in moved:
+            known = edges.get((job_id, one.parent_id), one)
+            if {known.wants, one.wants} == {"success", "failure"}:
+                raise InvalidOption(
+                    f"A job can't wait for job {one.parent_id} both to succeed and to fail. That "
+                    "job has superseded another of the parents, so pass only one of them."
+                )
+            edges[job_id, one.parent_id] = known.stricter(one)
+        ids = {one.parent_id for _, one in moved}
+    return [(job_id, one) for (job_id, _), one in edges.items()]
+
+
+def _is_called_by(ids: Sequence[JobId]) -> bool:
+    """Return whether the caller is one of these jobs or their children, and so continues them."""
+    if (caller := running_job()) is None:
+        return False
+    return not {caller.id, *map(int, claimed_meta(caller).get("workflows", ()))}.isdisjoint(ids)
+
+
+def _cancel_children(
+    connection: BaseDatabaseWrapper, ids: Sequence[JobId], successor_id: JobId
+) -> None:
+    """Leave a request for workers and maintenance, because a producer may not finish jobs."""
+    token = token_urlsafe(6)
+    request_cancellation(connection, ids, token=token, tenants=None)
+    schedule_sweeps(connection)
+    if get_settings().shards:
+        # The caller's rollback wouldn't undo a request on another shard.
+        add_forwards(connection, ids, token=token, successor_id=successor_id)

@@ -1,0 +1,217 @@
+"""Enqueue unique jobs that have a key policy: throttle, debounce or replace."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import replace
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...conf import get_settings
+from ...definitions.arguments.dict_order import order_in
+from ...definitions.definition import JobDefinition
+from ...definitions.gates.keys import shortened
+from ...exceptions import InvalidOption
+from ...store.enqueue import KeyPolicy, NewJob
+from ...store.gates.dependencies import Dependency
+from ..guards.unapplied import warn_if_kept, warn_unapplied
+from ..handles.enqueued import EnqueuedJob, handle_of
+from ..inserting import insert_jobs, rely_on_existing
+from ..meta import meta_with_order
+from ..options import EnqueueOptions
+from .debounce import enqueue_debounced
+from .key_order import Attempt, in_key_order
+from .replacement import check_snapshot, enqueue_or_replace
+from .throttle import enqueue_throttled
+
+logger = logging.getLogger("django_pgjobs")
+
+
+def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
+    """Set a job's key from its arguments, along with its key policy and debounce delay.
+
+    Raises:
+        InvalidOption: the job cannot replace another one, or cannot have a key.
+    """
+    job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
+    job.key_policy = definition.key_policy
+    if options.dependencies:
+        if not options.idempotency_key:
+            _key_by_parents(job, job.dependencies)
+        elif job.is_debounced:
+            raise InvalidOption(
+                f"{definition.name} has debounce, which doesn't apply to a job that waits for "
+                "others. Pass either idempotency_key or after, not both."
+            )
+        return
+    if options.delay is None and options.at is None:
+        job.delay = definition.debounce
+    if options.replace:
+        job.key_policy = _policy_of_replace(job, definition, options)
+
+
+def _policy_of_replace(
+    job: NewJob, definition: JobDefinition, options: EnqueueOptions
+) -> KeyPolicy:
+    policy = definition.key_policy
+    if job.idempotency_key is None:
+        raise InvalidOption(
+            f"replace needs a key to find the job by: declare {definition.name} with unique_by, "
+            "or also pass idempotency_key."
+        )
+    if policy and policy.period:
+        raise InvalidOption(
+            f"{definition.name} has unique_for, so it can't be replaced: the job that holds the "
+            "key may have finished."
+        )
+    if policy and (options.if_started or options.if_missing):
+        raise InvalidOption(
+            f"{definition.name} is debounced, so a job that has started is always followed by "
+            "another one. Remove if_started and if_missing."
+        )
+    is_full = get_settings().full_replace
+    return replace(
+        policy or KeyPolicy(),
+        replaces=True,
+        postpones=False,
+        at_most=None,
+        if_started=options.if_started or options.if_missing or "enqueue",
+        may_create=options.if_missing != "skip",
+        sets_time=is_full and (options.at, options.delay) != (None, None),
+        sets_expiry=is_full and options.expires is not None,
+    )
+
+
+def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
+    """Return a job that waits for a batch. A batch with the same members is the same parent.
+
+    Raises:
+        InvalidOption: the job may only change another one.
+    """
+    if not job.may_create:
+        raise InvalidOption(f"{job.job_name} has if_missing='skip', so it can't be a callback.")
+    if job.key_policy and job.key_policy.replaces and not job.key_policy.postpones:
+        warn_unapplied(job.job_name, "replace", "A batch's callback replaces no other job.")
+    if job.is_debounced and "idempotency_key" in (job.given or ()):
+        warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
+    callback = replace(job, dependencies=(*job.dependencies, batch))
+    callback.may_be_next_run = callback.may_repeat_caller = False
+    if job.idempotency_key:
+        members = [replace(batch, parent_id=member_id) for member_id in member_ids]
+        _key_by_parents(callback, [*job.dependencies, *(members or [batch])])
+    return callback
+
+
+def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
+    """Make a job a duplicate only of one with the same parents, unless it has ``unique_for``.
+
+    Any other job might run too early for it, or be cancelled by a parent that it doesn't have.
+    """
+    if job.is_debounced:
+        job.idempotency_key = job.key_policy = None
+        return
+    if is_throttled(job, parents):
+        return
+    if is_throttled(job):
+        logger.warning(
+            "unique_for is not applied to %s as a fallback, because one that is never needed "
+            "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
+            job.job_name,
+        )
+    job.shared_key, job.key_policy = job.shared_key or job.idempotency_key, None
+    conditions = ",".join(sorted({f"{parent.wants}:{parent.parent_id}" for parent in parents}))
+    job.idempotency_key = shortened(f"{job.shared_key} after {conditions}")
+
+
+def is_throttled(job: NewJob, parents: Sequence[Dependency] = ()) -> bool:
+    """Return whether ``unique_for`` applies to a job with these parents."""
+    is_fallback = any(parent.wants == "failure" for parent in parents)
+    return bool(job.key_policy and job.key_policy.period) and not is_fallback
+
+
+def is_correction(job: NewJob) -> bool:
+    """Return whether a job was enqueued with ``replace``, and isn't debounced."""
+    return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
+
+
+def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Insert jobs, some of which have a key policy or share a key, in the open transaction.
+
+    Every call takes the kinds of keys in the same order, and each kind in key order.
+
+    Raises:
+        EnqueueError: a key is taken but its holder was never found, or a job has already started.
+    """
+    keys: list[Hashable] = [job.identity or index for index, job in enumerate(jobs)]
+    merged: dict[Hashable, NewJob] = {}
+    for key, job in zip(keys, jobs, strict=True):
+        merged[key] = _merge(merged[key], job) if key in merged else job
+    check_snapshot(connection, [job for job in merged.values() if is_correction(job)])
+    found: dict[Hashable, EnqueuedJob] = {}
+    for write in (_enqueue_dependents, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
+        some = {key: job for key, job in merged.items() if _writer_of(job) is write}
+        found.update(zip(some, write(connection, list(some.values())), strict=True))
+    ruled = {key: job for key, job in merged.items() if job.key_policy}
+    rely_on_existing(connection, [found[key] for key in ruled], list(ruled.values()))
+    first = {key: index for index, key in reversed(list(enumerate(keys)))}
+    handles = [
+        _handle(found[key], job, is_first=first[key] == index)
+        for index, (key, job) in enumerate(zip(keys, jobs, strict=True))
+    ]
+    warn_if_kept(connection, zip(jobs, handles, strict=True))
+    return handles
+
+
+def _enqueue_dependents(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> list[EnqueuedJob]:
+    return in_key_order(connection, jobs, insert_jobs)
+
+
+def _writer_of(job: NewJob) -> Attempt:
+    if job.shared_key:
+        # These come first, so that a job that replaces finds them.
+        return _enqueue_dependents
+    if job.is_debounced:
+        return enqueue_debounced
+    return enqueue_throttled if is_throttled(job) else enqueue_or_replace
+
+
+def _merge(first: NewJob, later: NewJob) -> NewJob:
+    """Return one job that has the effect of enqueueing two with the same key."""
+    if first.may_create != later.may_create:
+        raise InvalidOption(
+            f"Two jobs of {first.job_name} have the same key, but only one has if_missing='skip'. "
+            "Enqueue them in separate calls."
+        )
+    if later.key_policy is None or not later.key_policy.replaces:
+        return first
+    if later.sets_time:
+        first = replace(first, scheduled_at=later.scheduled_at, delay=later.delay)
+    if later.sets_expiry:
+        first = replace(first, expires_at=later.expires_at, expires_in=later.expires_in)
+    # The first request that doesn't skip a started job decides about it.
+    policy = first.key_policy
+    if policy is None or policy.if_started == "skip" or later.key_policy.postpones:
+        policy = later.key_policy
+    return replace(
+        first,
+        payload=later.payload,
+        payload_version=later.payload_version,
+        meta=meta_with_order(first.meta, order_in(later.meta)),
+        group_key=later.group_key or first.group_key,
+        key_policy=replace(
+            policy,
+            sets_time=first.sets_time or later.sets_time,
+            sets_expiry=first.sets_expiry or later.sets_expiry,
+        ),
+    )
+
+
+def _handle(merged: EnqueuedJob, job: NewJob, *, is_first: bool) -> EnqueuedJob:
+    """Return the handle of one of the jobs that were merged."""
+    if (is_first and merged.created) or merged.outcome == "missing":
+        return merged
+    replaces = job.key_policy and job.key_policy.replaces and merged.outcome != "found"
+    return handle_of(merged.id, job, "replaced" if replaces else "found")

@@ -1,0 +1,1 @@
+"""A handler's database connections: resetting, reusing and watching them."""

@@ -1,0 +1,377 @@
+"""Reset a thread's database connections around each handler, as Django does around a request.
+
+A transaction that the handler left open is rolled back. A connection that had an error, or whose
+session state was changed, for example by ``SET search_path``, is closed instead of reused.
+``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
+job's id, which shows up in ``pg_stat_activity`` and the server log.
+
+With ``CONN_MAX_AGE = 0`` every connection is closed, but reuse.py may keep its session.
+
+When an attempt ends early, the monitor also knows which connections to cut off.
+
+The monitor only sees queries made through Django's cursors, not those inside database functions or
+on connections that the handler opens itself.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import cache, partial
+from time import monotonic
+from typing import Any, Final
+from weakref import WeakValueDictionary
+
+import psycopg
+from django.db import Error, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.signals import connection_created
+from psycopg.pq import TransactionStatus
+
+from ....conf import get_shards
+from ....definitions.attempts.context import JobContext, running_job
+from ....store.connections.execute_wrappers import with_last_edit
+from ....store.connections.placeholders import NumberedCursor
+from ....store.outages import is_unavailable
+from ..outcomes.reporting import errors_logged, log
+from ..stopping.origins import Origin, check_not_fenced, fence
+from .other_threads import ConnectionCheck
+from .reuse import (
+    close_idle_sessions,
+    forbid_reuse,
+    install_driver,
+    keep_session,
+    leaves_state,
+    outlasts_reset,
+)
+from .watch import detect_pgpool, label_query, label_transaction, may_use_replica, watch_connection
+
+_FAILED: Final = "Could not clean up the database connections of a job"
+
+#: A connection's ``close_at`` is set to this when its session must not serve another job.
+_SPOILED: Final = 0.0
+
+#: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
+_watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
+
+#: Seconds to wait for the server to accept the cancellation of a query.
+_CANCEL_WITHIN: Final = 5.0
+
+
+class _Thread(threading.local):
+    """Remembers that a thread has never connected: checking costs as much as a small job."""
+
+    # None until the first check: the thread may have connected before this module was imported.
+    is_untouched: bool | None = None
+    #: The connections that stayed open after the last job. None before the first job.
+    kept: Sequence[BaseDatabaseWrapper] | None = None
+    #: Whether async jobs that run at the same time take turns on this thread's connections.
+    is_shared = False
+
+    def note_connection(self, **kwargs: Any) -> None:
+        """Receive ``connection_created``, which is sent in the thread that connects."""
+        self.is_untouched = False
+
+    def is_slot(self) -> bool:
+        """Return whether this thread's connections are cleaned around each job."""
+        return self.kept is not None or self.is_shared
+
+
+_thread: Final = _Thread()
+connection_created.connect(_thread.note_connection, weak=False)
+
+
+def share_connections() -> list[BaseDatabaseWrapper]:
+    """Note that async jobs share this thread's connections, and return them."""
+    _thread.is_shared = True
+    _install_drivers()
+    return list(connections.all())
+
+
+def _install_drivers() -> None:
+    # The test helpers run jobs without a monitor, on connections that aren't ours to change.
+    if QueryMonitor.is_started:
+        for alias in get_shards():
+            install_driver(connections[alias])
+
+
+def refresh_connections() -> None:
+    """Close the connections that have become obsolete since this thread's last job."""
+    kept = _thread.kept
+    if kept is None:
+        _install_drivers()
+    if kept is None or (kept and any(map(needs_cleaning, kept))):
+        clean_connections()
+
+
+def clean_connections() -> None:
+    """Reset or close this thread's connections, as Django does after a request."""
+    if _thread.is_untouched:
+        return
+    with errors_logged(_FAILED):
+        if _thread.is_untouched is None:
+            _thread.is_untouched = not any(
+                connection.connection for connection in connections.all(initialized_only=True)
+            )
+        kept: list[BaseDatabaseWrapper] = []
+        _thread.kept = kept
+        # Django's close_old_connections() and reset_queries() would each take another pass.
+        for connection in connections.all(initialized_only=True):
+            connection.queries_log.clear()
+            connection.pgjobs_origin = None  # type: ignore[attr-defined]
+            if connection.connection is None:
+                # Skip it: most of its methods would open a connection.
+                continue
+            is_left_open = connection.in_atomic_block or not connection.autocommit
+            # After an error, Django would keep any connection that still answers SELECT 1.
+            must_drop = is_left_open or connection.errors_occurred
+            if not must_drop and keep_session(connection):
+                continue
+            _close_if_spoiled(connection)
+            if must_drop:
+                _drop(connection)
+            connection.close_if_unusable_or_obsolete()
+            if connection.connection is not None:
+                kept.append(connection)
+
+
+def close_connections() -> None:
+    """Close this thread's connections, which rolls back any open transaction."""
+    with errors_logged(_FAILED):
+        for connection in connections.all(initialized_only=True):
+            close_connection(connection)
+
+
+def close_connection(connection: BaseDatabaseWrapper) -> None:
+    """Close one connection, even in an atomic block."""
+    if connection.connection is not None:
+        _close_if_spoiled(connection)
+    _drop(connection)
+
+
+def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether ``clean_connections`` would change ``connection``. Safe in any thread."""
+    if connection.connection is None:
+        return False
+    is_obsolete = connection.close_at is not None and monotonic() >= connection.close_at
+    # django-stubs lacks the health check attributes.
+    wrapper: Any = connection
+    was_checked = wrapper.health_check_enabled and wrapper.health_check_done
+    is_left_open = connection.in_atomic_block or not connection.autocommit
+    return is_obsolete or was_checked or is_left_open or connection.errors_occurred
+
+
+def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
+    """Close the underlying connection if its session must not serve another job.
+
+    Closing Django's wrapper isn't enough with a connection pool, which would pass the same session
+    to the next job.
+    """
+    if connection.close_at == _SPOILED:
+        connection.connection.close()
+
+
+def _drop(connection: BaseDatabaseWrapper) -> None:
+    # Inside an atomic block, close() would keep the closed connection until the block exits.
+    connection.in_atomic_block = connection.closed_in_transaction = False
+    connection.close()
+
+
+def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
+    """Make a connection obsolete. ``errors_occurred`` isn't enough: a rollback resets it."""
+    # A server that keeps the session but refuses the statement may have become a standby.
+    if is_unavailable(error) and not getattr(connection.connection, "closed", True):
+        _note_failover(connection)
+    elif connection.errors_occurred:
+        forbid_reuse(connection)
+        if connection.close_at != _SPOILED:
+            connection.close_at = monotonic()
+
+
+def _note_failover(connection: BaseDatabaseWrapper) -> None:
+    """Replace all of this process's connections to a server that is no longer the primary.
+
+    Otherwise each of them would fail one more attempt, however long after the failover.
+    """
+    # valuerefs() is safe while other threads connect.
+    for reference in _watched.valuerefs():
+        if (other := reference()) is not None and other.alias == connection.alias:
+            other.close_at = _SPOILED
+            forbid_reuse(other)
+    close_idle_sessions()
+    # psycopg_pool has drain() since 3.3.
+    if drain := getattr(getattr(connection, "pool", None), "drain", None):
+        drain()
+
+
+def cut_off(job: JobContext) -> None:
+    """Refuse the further queries of an attempt, cancel its own, and roll back what is open.
+
+    Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
+    go on with the query of a killed process.
+    """
+    fence(job)
+    for wrapper in _used_by(job):
+        if isinstance(connection := wrapper.connection, psycopg.Connection):
+            # The handler's thread may close it at any moment.
+            with suppress(psycopg.Error, OSError):
+                _cut_off(wrapper, connection, job)
+
+
+def cancel_queries(job: JobContext) -> None:
+    """Cancel the queries that an attempt is running. Safe in any thread."""
+    for wrapper in _used_by(job):
+        _cancel_query(wrapper.connection)
+
+
+def _used_by(job: JobContext) -> list[Any]:
+    wrappers = [reference() for reference in _watched.valuerefs()]
+    used = [(one, getattr(one, "pgjobs_origin", None)) for one in wrappers]
+    return [one for one, origin in used if origin and origin.is_in(job)]
+
+
+def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
+    # First, so that the cancellation can't reach the session's next job.
+    forbid_reuse(wrapper)
+    is_busy = (
+        wrapper.pgjobs_is_querying or connection.info.transaction_status != TransactionStatus.IDLE
+    )
+    # A spoiled session may hold an advisory lock.
+    if is_busy or wrapper.close_at == _SPOILED:
+        wrapper.close_at = _SPOILED
+        # psycopg's own methods would wait for the lock that the handler's thread holds.
+        with socket.socket(fileno=os.dup(connection.fileno())) as link:
+            if wrapper in _used_by(job):
+                _cancel_query(connection)
+                link.shutdown(socket.SHUT_RDWR)
+
+
+def _cancel_query(connection: Any) -> bool:
+    """Cancel a connection's query. Return whether it had one."""
+    is_active = (
+        isinstance(connection, psycopg.Connection)
+        and connection.info.transaction_status == TransactionStatus.ACTIVE
+    )
+    if is_active:
+        with suppress(psycopg.Error):
+            connection.cancel_safe(timeout=_CANCEL_WITHIN)
+    return is_active
+
+
+class QueryMonitor:
+    """Watches the queries of jobs. With ``comments``, also prefixes them with the job's id."""
+
+    is_started = False
+
+    def __init__(self, *, comments: bool) -> None:
+        self._comments = comments
+
+    def start(self) -> None:
+        """Monitor every connection that this process opens from now on."""
+        QueryMonitor.is_started = True
+        connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
+
+    def stop(self) -> None:
+        """Stop monitoring new connections, and those of this thread."""
+        QueryMonitor.is_started = False
+        connection_created.disconnect(dispatch_uid="pgjobs-query-monitor")
+        for connection in connections.all(initialized_only=True):
+            if self.execute in connection.execute_wrappers:
+                connection.execute_wrappers.remove(self.execute)
+
+    def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
+        if _is_borrowed(connection):
+            return
+        _watched[id(connection)] = connection
+        ConnectionCheck.install(connection, _thread.is_slot)
+        # An embedded worker shares its process with the threads that serve requests.
+        if running_job() or _thread.is_slot():
+            is_watched = watch_connection(connection.connection, connection.alias)
+            connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
+            if self._comments:
+                detect_pgpool(connection)
+        # Insert at the front, because Django pops the last item when execute_wrapper() exits.
+        if self.execute not in connection.execute_wrappers:
+            connection.execute_wrappers.insert(0, self.execute)
+
+    def execute(
+        self,
+        execute: Callable[..., Any],
+        sql: Any,
+        params: Any,
+        many: bool,
+        context: Mapping[str, Any],
+    ) -> Any:
+        """Execute a query. This is a Django execute wrapper."""
+        job, connection = running_job(), context["connection"]
+        if job is None or _is_borrowed(connection):
+            return execute(sql, params, many, context)
+        if isinstance(sql, str):
+            _note_session_state(connection, sql, job)
+            if self._comments and not _prepares_statements(connection):
+                execute = with_last_edit(execute, partial(label_query, connection, job.id))
+            elif not connection.autocommit:
+                label_transaction(connection, job.id)
+        else:
+            # There is no telling what a composed query sets.
+            forbid_reuse(connection)
+        is_ours = isinstance(getattr(context.get("cursor"), "cursor", None), NumberedCursor)
+        token = may_use_replica.set(connection.autocommit and not is_ours)
+        try:
+            connection.pgjobs_is_querying = True
+            connection.pgjobs_origin = Origin(job.id, job._fence_token)
+            # Last, so that cut_off() either sees this query or prevents it.
+            check_not_fenced(job)
+            return execute(sql, params, many, context)
+        except Error as error:
+            _note_error(connection, error)
+            raise
+        except BaseException:
+            # After a timeout, the server would go on, and the connection can't be used again.
+            if _cancel_query(connection.connection):
+                connection.close()
+            raise
+        finally:
+            connection.pgjobs_is_querying = False
+            may_use_replica.reset(token)
+
+
+def _note_session_state(connection: BaseDatabaseWrapper, query: str, job: JobContext) -> None:
+    """Keep what a query changes in its session from reaching later jobs."""
+    if sets_parameter := outlasts_reset(query):
+        forbid_reuse(connection)
+    if leaves_state(query) and not _sets_schema_itself(connection):
+        connection.close_at = _SPOILED
+        connection.pgjobs_changed_session = connection.connection  # type: ignore[attr-defined]
+        if sets_parameter and _thread.is_shared:
+            _warn_of_shared_session(job.name)
+
+
+@cache
+def _warn_of_shared_session(job_name: str) -> None:
+    log(
+        logging.WARNING,
+        "The async job %s sets a parameter on a database session that other async jobs share. "
+        "They can read or change it, which defeats row-level security. Use SET LOCAL in a "
+        "transaction, or declare the job with pool='threads'.",
+        job_name,
+    )
+
+
+def _is_borrowed(connection: BaseDatabaseWrapper) -> bool:
+    # run_jobs() lends handlers the test's own session, which must never be closed.
+    return hasattr(connection, "_lender")
+
+
+def _sets_schema_itself(connection: BaseDatabaseWrapper) -> bool:
+    # django-tenants sets search_path whenever the schema changes, so it can't leak to another job.
+    return bool(getattr(connection, "_setting_search_path", False))
+
+
+def _prepares_statements(connection: BaseDatabaseWrapper) -> bool:
+    # If the project has enabled this, a comment would make each job prepare its own statements.
+    return connection.settings_dict["OPTIONS"].get("prepare_threshold") is not None

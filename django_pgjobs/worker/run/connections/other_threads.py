@@ -1,0 +1,117 @@
+"""Replace the dead connections of threads that outlive a job, but aren't the worker's own.
+
+Those are a module's executor, and the thread in which asgiref runs queries for ``asyncio.run()``.
+No other thread can know whether such a connection is in use. So its own thread checks it, in the
+place of Django's health check: before a cursor or a transaction, if a job has started since the
+last check.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from django.core.signals import request_started
+from django.db import Error
+from django.dispatch import receiver
+
+from ....definitions.attempts.context import running_job
+from ....store.outages import is_unavailable
+from .reuse import leaves_state
+
+
+class _Thread(threading.local):
+    #: Whether Django has checked this thread's connections for a request. See embedded.py.
+    serves_requests = False
+
+
+@dataclass(slots=True)
+class _Jobs:
+    # Not a class attribute: each write would discard the interpreter's caches for that class.
+    started: int = 0
+
+
+_thread: Final = _Thread()
+_jobs: Final = _Jobs()
+
+
+def note_job() -> None:
+    """Make every connection due for a check."""
+    _jobs.started += 1
+
+
+@receiver(request_started)
+def _note_request(**kwargs: Any) -> None:
+    _thread.serves_requests = True
+
+
+class ConnectionCheck:
+    """The health check of one Django connection, and its execute wrapper.
+
+    Args:
+        is_slot: Returns whether the worker cleans the calling thread's connections itself.
+    """
+
+    def __init__(self, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+        self._wrapper = wrapper
+        self._is_slot = is_slot
+        self._check_as_django = wrapper.close_if_health_check_failed
+        self._session: object = None
+        self._checked_after = 0
+        self._has_state = self._was_refused = False
+
+    @classmethod
+    def install(cls, wrapper: Any, is_slot: Callable[[], bool]) -> None:
+        """Check a connection that the calling thread has just opened from now on."""
+        is_other = running_job() or not _thread.serves_requests
+        if is_other and not (is_slot() or isinstance(wrapper.close_if_health_check_failed, cls)):
+            wrapper.close_if_health_check_failed = check = cls(wrapper, is_slot)
+            wrapper.execute_wrappers.insert(0, check.execute)
+        if isinstance(check := wrapper.close_if_health_check_failed, cls):
+            check.reset()
+
+    def reset(self) -> None:
+        """Note that the connection has a new session."""
+        self._session, self._checked_after = self._wrapper.connection, _jobs.started
+        self._has_state = self._was_refused = False
+
+    def __call__(self) -> None:
+        """Close the connection if it is dead. Django then opens a new one."""
+        if self._checked_after != _jobs.started and self._may_replace():
+            self._checked_after, wrapper = _jobs.started, self._wrapper
+            if self._is_dead():
+                # First, or a connection pool would pass the session on.
+                with suppress(wrapper.Database.Error):
+                    wrapper.connection.close()
+                self._session = None
+                wrapper.close()
+        self._check_as_django()
+
+    def execute(self, execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
+        """Execute a query, and note what it reveals about the session."""
+        self._has_state = self._has_state or (isinstance(sql, str) and leaves_state(sql))
+        try:
+            return execute(sql, *args)
+        except Error as error:
+            if is_unavailable(error):
+                self._was_refused, self._checked_after = True, _jobs.started
+            raise
+
+    def _may_replace(self) -> bool:
+        wrapper = self._wrapper
+        if wrapper.connection is None or wrapper.connection is not self._session:
+            return False
+        is_in_use = wrapper.in_atomic_block or wrapper.allow_thread_sharing
+        return wrapper.autocommit and not (is_in_use or self._is_slot())
+
+    def _is_dead(self) -> bool:
+        wrapper = self._wrapper
+        # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
+        status = getattr(getattr(wrapper.connection, "info", None), "transaction_status", 0)
+        if self._has_state or status:
+            # Code that relies on a lock or a parameter has to see an error first.
+            return self._was_refused or bool(getattr(wrapper.connection, "closed", False))
+        return self._was_refused or not wrapper.is_usable()

@@ -1,0 +1,320 @@
+"""Reuse the database sessions of handlers while a worker is busy, despite ``CONN_MAX_AGE = 0``.
+
+Connecting costs several times as much as a small job. So before Django closes a handler's
+connection, ``keep_session`` takes the libpq connection out of it and sends ``DISCARD ALL``. When
+any thread of the process next connects with the same parameters, it gets that session in a new
+psycopg connection. Django and the project's backend close and connect as usual, so they forget
+what they have cached, set the time zone and role, and send ``connection_created``.
+
+Whenever a session is in doubt, it is closed and the next job opens a new one.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import selectors
+from collections import defaultdict, deque
+from contextlib import suppress
+from typing import Any, Final
+
+import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.adapt import AdaptersMap
+from psycopg.pq import ExecStatus, TransactionStatus
+
+from ....adapters.psycopg import REUSE, renew
+from ....conf import get_settings, get_shards
+from ....definitions.attempts.timeouts import monotonic
+from ....store.connections.inherited import track
+from ....store.connections.sessions import CONNECT_TIMEOUT
+from ....store.monitoring.server import can_reset_session
+from ..stopping.deadlines import Alarm, DeadlineWatch
+from .watch import watch_connection
+
+#: Seconds between checks for idle sessions. A session is closed after one to two of them.
+_SWEEP_EVERY: Final = 0.5
+
+#: Seconds for which a session is reused. Changes to roles, passwords and DNS apply after that.
+_MAX_AGE: Final = 60.0
+
+#: Seconds that a session may be idle before it has to prove that the server is still there.
+_TRUSTED_FOR: Final = 0.1
+
+#: Seconds to wait for the server to confirm a reset.
+_RESET_WITHIN: Final = 1.0
+
+#: What ``psycopg.connect()`` sets on a connection, besides the adapters.
+_ATTRIBUTES: Final = ("autocommit", "cursor_factory", "prepare_threshold", "row_factory")
+
+_SETS_CUSTOM_PARAMETER: Final = re.compile(
+    r"""set(?:_config\s*\((?!\s*'\w+')|\s+(?:local\s+|session\s+)?"?\w+"?\.)"""
+)
+
+
+_SETS_STATE: Final = re.compile(
+    # Some tools put a comment first.
+    r"(?:\s|/\*.*?\*/|--[^\n]*\n)*+(?:set\s+(?!local\b|transaction\b|constraints\b)"
+    r"|reset\b|listen\b|load\b|prepare\s+(?!transaction\b)"
+    r"|create\s+(?:local\s+|global\s+)?temp(?:orary)?\b)",
+    re.IGNORECASE | re.DOTALL,
+)
+_CALLS_FOR_STATE: Final = re.compile(
+    r"\bpg_(?:try_)?advisory_lock(?:_shared)?\s*\("
+    r"|\bwith hold\b"
+    r"|\bset_config\s*\((?![^()]*,\s*true\s*\))"
+)
+_WORDS: Final = ("advisory_lock", "with hold", "set_config")
+
+
+class _Session:
+    """A server session, and the psycopg connection that currently stands for it."""
+
+    def __init__(self, connection: psycopg.Connection[Any], params: dict[str, Any]) -> None:
+        self.connection = connection
+        self.params = params
+        self.idle_since = monotonic()
+        self.expires_at = self.idle_since + _MAX_AGE
+        self._attributes = {name: getattr(connection, name) for name in _ATTRIBUTES}
+        self._adapters = AdaptersMap(connection.adapters)
+
+    def start_reset(self) -> None:
+        """Move to a new psycopg connection, and start resetting the session. Does not wait."""
+        # To Django, and to any cursor that the job has left behind, the old one is now closed.
+        self.connection = renew(self.connection, AdaptersMap(self._adapters))
+        track(self.connection)
+        for name, value in self._attributes.items():
+            setattr(self.connection, name, value)
+        self.idle_since = monotonic()
+        self._send_reset()
+
+    def finish_reset(self) -> bool:
+        """Wait for the reset, and return whether the session is as good as new."""
+        try:
+            if not self._read_reset():
+                return False
+            if monotonic() - self.idle_since < _TRUSTED_FOR:
+                return True
+            # A server that has vanished doesn't close its sockets.
+            self._send_reset()
+            return self._read_reset()
+        except psycopg.OperationalError:
+            return False
+
+    def close(self) -> None:
+        """End the session."""
+        # Closing a socket with unread data resets it, which the server would log as an error.
+        with suppress(psycopg.OperationalError):
+            self.connection.pgconn.consume_input()
+        self.connection.close()
+
+    def _send_reset(self) -> None:
+        self.connection.pgconn.send_query(b"DISCARD ALL")
+
+    def _read_reset(self) -> bool:
+        libpq = self.connection.pgconn
+        libpq.consume_input()
+        statuses = []
+        while True:
+            while libpq.is_busy():
+                with selectors.DefaultSelector() as selector:
+                    selector.register(libpq.socket, selectors.EVENT_READ)
+                    if not selector.select(_RESET_WITHIN):
+                        return False
+                libpq.consume_input()
+            if (result := libpq.get_result()) is None:
+                break
+            statuses.append(result.status)
+        # This raises if the server has closed the session since it answered.
+        libpq.consume_input()
+        while libpq.notifies():
+            pass
+        return statuses == [ExecStatus.COMMAND_OK]
+
+
+class _IdleSessions:
+    """The sessions that wait for a job. Whichever thread pops one owns it, so there is no lock."""
+
+    def __init__(self) -> None:
+        self.forget()
+
+    def forget(self) -> None:
+        """Turn reuse off, without touching any session."""
+        self.watch: DeadlineWatch | None = None
+        self._by_alias = defaultdict[str, deque[_Session]](deque)
+        self._is_sweep_scheduled = False
+
+    def add(self, alias: str, session: _Session) -> None:
+        """Keep a session until it is taken or has been idle for too long."""
+        self._by_alias[alias].append(session)
+        self._schedule_sweep()
+
+    def take(self, alias: str, params: dict[str, Any]) -> _Session | None:
+        """Return the session that was used last, so that surplus ones become idle."""
+        try:
+            session = self._by_alias[alias].pop()
+        except IndexError:
+            return None
+        if session.params == params and session.finish_reset():
+            return session
+        # The caller opens one instead, so there are never more sessions than threads.
+        session.close()
+        return None
+
+    def close(self, *, idle_for: float = 0.0) -> None:
+        """Close the sessions that have been idle for at least this many seconds."""
+        for sessions in self._by_alias.copy().values():
+            with suppress(IndexError):
+                while monotonic() - sessions[0].idle_since >= idle_for:
+                    sessions.popleft().close()
+
+    def _schedule_sweep(self) -> None:
+        if (watch := self.watch) is None:
+            # The worker has stopped meanwhile.
+            self.close()
+        elif not self._is_sweep_scheduled:
+            self._is_sweep_scheduled = True
+            watch.add(monotonic() + _SWEEP_EVERY, Alarm(self._sweep))
+
+    def _sweep(self) -> None:
+        self._is_sweep_scheduled = False
+        self.close(idle_for=_SWEEP_EVERY)
+        if any(self._by_alias.copy().values()):
+            self._schedule_sweep()
+
+
+_idle: Final = _IdleSessions()
+if hasattr(os, "register_at_fork"):
+    # The sessions stay with the parent. forks.py detaches the child from their sockets.
+    os.register_at_fork(after_in_child=_idle.forget)
+
+
+class _Driver:
+    """Replaces the psycopg module as ``Database`` of one Django connection.
+
+    Attributes:
+        session: The session in use, if it may serve another job.
+    """
+
+    def __init__(self, alias: str) -> None:
+        self.session: _Session | None = None
+        self._alias = alias
+        self._can_reset = True
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(psycopg, name)
+
+    def connect(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
+        """As in psycopg, but prefer an idle session."""
+        self.session = None
+        if args or _idle.watch is None or not self._can_reset:
+            return self._open(*args, **params)
+        if session := _idle.take(self._alias, params):
+            self.session = session
+            watch_connection(session.connection, self._alias)
+            return session.connection
+        connection = self._open(**params)
+        try:
+            # A subclass or a tracing library's proxy would be lost in a reset.
+            self._can_reset = type(connection) is psycopg.Connection and _can_reset(connection)
+        except BaseException:
+            connection.close()
+            raise
+        if self._can_reset:
+            self.session = _Session(connection, params)
+        return connection
+
+    def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
+        if self._alias in get_shards():
+            params.setdefault("connect_timeout", CONNECT_TIMEOUT)
+        connection = psycopg.connect(*args, **params)
+        # Django sets the time zone and the role before it sends connection_created.
+        watch_connection(connection, self._alias)
+        return connection
+
+
+def install_driver(wrapper: BaseDatabaseWrapper) -> None:
+    """Have a handler's Django connection open its sessions through this module."""
+    if getattr(wrapper, "Database", None) is psycopg and wrapper.vendor == "postgresql":
+        wrapper.Database = _Driver(wrapper.alias)  # type: ignore[attr-defined]
+
+
+def _can_reset(connection: psycopg.Connection[Any]) -> bool:
+    autocommit, connection.autocommit = connection.autocommit, True
+    can_reset = can_reset_session(connection, pid=connection.info.backend_pid)
+    connection.autocommit = autocommit
+    return can_reset
+
+
+def start_reusing(watch: DeadlineWatch) -> None:
+    """Reuse sessions in this process if the settings allow it. ``watch`` closes the idle ones."""
+    stop_reusing()
+    if get_settings().reuse_connections and REUSE.holds:
+        _idle.watch = watch
+
+
+def stop_reusing() -> None:
+    """Close the idle sessions, and keep no more."""
+    _idle.watch = None
+    _idle.close()
+    _idle.forget()
+
+
+def close_idle_sessions() -> None:
+    """Close the sessions that no job is using."""
+    _idle.close()
+
+
+def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
+    """Close a connection after a job, but keep its session. Return False if it can't be reused."""
+    if _idle.watch is None or wrapper.settings_dict["CONN_MAX_AGE"] != 0:
+        return False
+    driver = getattr(wrapper, "Database", None)
+    if not isinstance(driver, _Driver):
+        # Only a session that the driver has opened is kept: a connection pool owns the others.
+        install_driver(wrapper)
+        return False
+    session, driver.session = driver.session, None
+    if (
+        session is None
+        or session.connection is not wrapper.connection
+        or session.connection.pgconn.transaction_status != TransactionStatus.IDLE
+        or monotonic() >= session.expires_at
+    ):
+        return False
+    try:
+        session.start_reset()
+    except psycopg.OperationalError:
+        session.close()
+        wrapper.close()
+    else:
+        wrapper.close()
+        _idle.add(wrapper.alias, session)
+    return True
+
+
+def forbid_reuse(wrapper: BaseDatabaseWrapper) -> None:
+    """Have a connection's current session closed after its job. Safe in any thread."""
+    if isinstance(driver := getattr(wrapper, "Database", None), _Driver):
+        driver.session = None
+
+
+def outlasts_reset(query: str) -> bool:
+    """Return whether a query may set a custom parameter, such as ``app.tenant_id``.
+
+    A session can't forget one. After a reset it reads as an empty string instead of NULL, which a
+    row-level security policy may treat differently.
+    """
+    return _SETS_CUSTOM_PARAMETER.search(query.lower()) is not None
+
+
+# Recognize the queries after which a session must not serve another job.
+
+
+def leaves_state(query: str) -> bool:
+    """Return whether a query changes session state that outlives its transaction."""
+    if any(_SETS_STATE.match(part) for part in query.split(";")):
+        return True
+    folded = query.lower()
+    # Looking for the words first is ten times faster than the regular expression.
+    return any(word in folded for word in _WORDS) and bool(_CALLS_FOR_STATE.search(folded))

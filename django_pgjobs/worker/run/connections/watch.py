@@ -1,0 +1,168 @@
+"""Detect a handler's connection that has silently stopped answering, and end its server session.
+
+Our own sessions are closed after a response timeout. A handler's connection can't be, because its
+query or commit may rightly take hours. So whenever it waits, for any statement, a new connection
+asks the server what the session is doing. If the session is twice found gone, or waiting for us,
+then something in between has lost the connection.
+
+The server may not know that. Its orphaned session would keep the locks that the job's next attempt
+needs, so its query is cancelled. If the session stays, it is terminated, except behind Pgpool-II.
+"""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Callable, Generator, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from datetime import timedelta
+from threading import Thread
+from time import monotonic, sleep
+from typing import Any, Final
+
+import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.pq import TransactionStatus
+
+from ....adapters.psycopg import bounded
+from ....conf import get_shards
+from ....definitions.attempts.context import running_job
+from ....store.connections.pgpool import PGPOOL_COMMENT, is_pgpool, may_be_proxied
+from ....store.connections.poolers import is_behind_pooler, is_direct
+from ....store.connections.sessions import SessionOptions, connect_beside
+from ....store.handlers import cancel_orphaned_query, end_orphaned_session, is_session_working
+from ....store.monitoring.jobs import comment_of
+from ....store.outages import LONGEST_OUTAGE, is_unavailable
+from ...outages import LONGEST_PAUSE
+
+#: Whether the handler is running a query of its own outside a transaction. A pooler may send that
+#: to a replica, where we can't see it.
+may_use_replica: Final = ContextVar("pgjobs_may_use_replica", default=False)
+
+#: Seconds that a session gets to end by itself after its query is cancelled.
+_ENDS_WITHIN: Final = 1.0
+
+#: Whether each database alias leads through Pgpool-II, once a handler has used it.
+_uses_pgpool: Final[dict[str, bool]] = {}
+
+
+def watch_connection(connection: object, alias: str) -> bool:
+    """Watch a psycopg connection if it leads to a job database. Return whether it does."""
+    if alias not in get_shards() or not isinstance(connection, psycopg.Connection):
+        return False
+    if not isinstance(connection.wait, _Watch):
+        connection.wait = _Watch(connection, alias)  # type: ignore[method-assign]
+    return True
+
+
+def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
+    """Find out whether a new connection leads through Pgpool-II, once for each alias."""
+    connection = wrapper.connection
+    if wrapper.alias not in _uses_pgpool and isinstance(connection, psycopg.Connection):
+        try:
+            _uses_pgpool[wrapper.alias] = may_be_proxied(connection) and is_pgpool(connection)
+        except (psycopg.ProgrammingError, psycopg.NotSupportedError, psycopg.InternalError):
+            # A server that only speaks PostgreSQL's protocol may not understand the question.
+            _uses_pgpool[wrapper.alias] = False
+
+
+def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
+    """Prefix a query with the comments by which a force stop finds and judges its session."""
+    if _uses_pgpool.get(wrapper.alias):
+        return f"{comment_of(job_id)} {PGPOOL_COMMENT} {query}"
+    return f"{comment_of(job_id)} {query}"
+
+
+def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
+    """Keep a new transaction recognizable behind a pooler, if its queries have no comments."""
+    shard, connection = get_shards().get(wrapper.alias), wrapper.connection
+    is_pooled = is_behind_pooler(wrapper.alias) or (shard and not shard.settings.keeps_state)
+    if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
+        with wrapper.wrap_database_errors:
+            # Unlike set_config(), this leaves the handler free to choose an isolation level.
+            connection.execute(f"SET LOCAL application_name = '{comment_of(job_id)}'")
+
+
+class _Watch:
+    """Replaces ``wait`` of one connection, through which psycopg waits for every response."""
+
+    def __init__(self, connection: psycopg.Connection[Any], alias: str) -> None:
+        # Weak, so that a connection is still closed as soon as it is dropped.
+        self._connection = weakref.proxy(connection)
+        self._wait: Callable[..., Any] = connection.__class__.wait
+        self._alias = alias
+        self._pid = connection.pgconn.backend_pid
+        self._opened_at = monotonic()
+        options = SessionOptions.from_settings(get_shards()[alias].settings)
+        self._interval = options.response_timeout / 2
+        self._was_missing = False
+
+    def __call__(self, gen: Generator[Any, Any, Any], *args: Any, **options: Any) -> Any:
+        connection, self._was_missing = self._connection, False
+        watched = bounded(connection, gen, self._interval.total_seconds(), self._is_lost)
+        was_open = not connection.closed
+        try:
+            return self._wait(connection, watched, *args, **options)
+        except BaseException as error:
+            # An error with a SQLSTATE is an answer. A job's timeout leaves the query unanswered.
+            is_unanswered = connection.closed or self._is_waiting()
+            if was_open and is_unanswered and not getattr(error, "sqlstate", None):
+                loss = self._comment(), monotonic()
+                Thread(
+                    target=self._end_orphan, args=loss, name="pgjobs-orphan", daemon=True
+                ).start()
+            raise
+
+    def _is_waiting(self) -> bool:
+        return bool(self._connection.pgconn.transaction_status == TransactionStatus.ACTIVE)
+
+    def _comment(self) -> str | None:
+        job = running_job()
+        return None if job is None or self._connection.autocommit else comment_of(job.id)
+
+    def _is_lost(self) -> bool:
+        was_missing, self._was_missing = self._was_missing, False
+        # If the server can't be asked, it may only be out of connections.
+        with suppress(psycopg.Error):
+            self._was_missing = self._is_waiting() and self._is_missing()
+        return was_missing and self._was_missing
+
+    def _is_missing(self) -> bool:
+        with self._inquiry(self._comment()) as (other, pid, comment):
+            if pid is None and may_use_replica.get():
+                return False
+            return not is_session_working(other, pid, comment, age=self._interval / 2)
+
+    def _end_orphan(self, comment: str | None, lost_at: float) -> None:
+        while monotonic() - lost_at < LONGEST_OUTAGE:
+            try:
+                self._cancel_or_terminate(comment, lost_at)
+            except psycopg.Error as error:
+                if is_unavailable(error):
+                    sleep(LONGEST_PAUSE)
+                    continue
+            return
+
+    def _cancel_or_terminate(self, comment: str | None, lost_at: float) -> None:
+        def ages() -> tuple[timedelta, timedelta]:
+            return _since(self._opened_at), _since(lost_at)
+
+        with self._inquiry(comment) as session:
+            if not cancel_orphaned_query(*session, *ages()):
+                return
+        sleep(_ENDS_WITHIN)
+        with self._inquiry(comment) as session:
+            if cancel_orphaned_query(*session, *ages()) and not is_pgpool(session[0]):
+                end_orphaned_session(*session, *ages())
+
+    @contextmanager
+    def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:
+        """Yield a new connection, and the pid or else the comment that identifies the session."""
+        with connect_beside(self._alias) as other, other.transaction():
+            # An assumed role may neither see nor signal the sessions of its login.
+            other.execute("SET LOCAL ROLE NONE")
+            yield (other, self._pid, None) if is_direct(other) else (other, None, comment)
+
+
+def _since(moment: float) -> timedelta:
+    return timedelta(seconds=monotonic() - moment)

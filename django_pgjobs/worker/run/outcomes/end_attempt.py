@@ -1,0 +1,217 @@
+"""End an attempt: decide its outcome, send its signals, and submit it to be recorded.
+
+The handler's thread, a watchdog and a shutdown can all try that at once. The first ``decide``
+wins, and the signals are sent and the outcome is submitted once, by any of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from contextvars import Context
+from dataclasses import replace
+from time import monotonic, perf_counter, sleep
+from typing import Any, Final
+
+from django.dispatch import Signal
+
+from .... import signals
+from ....conf import get_settings
+from ....definitions.arguments.payloads import encode_result, encode_unkept
+from ....definitions.attempts.chunks import ChunkedJob, Completion
+from ....definitions.attempts.context import StopReason, has_seen_stop, log_to_store, seals_values
+from ....definitions.attempts.errors import message_of
+from ....definitions.attempts.results import has_exact_outcomes
+from ....definitions.attempts.sealing import RESULT
+from ....definitions.pools import PROCESSES
+from ....outcomes import Retry
+from ....states import FAILURES, Outcome
+from ....store.finish import AttemptOutcome, Ending, Success
+from ...attempts import Attempt, Phase
+from ...watchdog import run_aside
+from ..connections.cleanup import close_connections
+from .failures import classify, released
+from .legacy_results import adapt_result
+from .reporting import asend, log, prepare_report, send
+
+#: Seconds that an interrupted handler gets to send the signals in its own thread.
+_RETURN_WITHIN: Final = 0.5
+
+#: Seconds that an outcome waits for signal receivers in another thread.
+_RECEIVE_WITHIN: Final = 5.0
+
+
+def end(
+    attempts: Sequence[Attempt],
+    outcome_of: Callable[[Attempt], AttemptOutcome] = released,
+    error: BaseException | None = None,
+    *,
+    is_running: bool = False,
+) -> bool:
+    """End attempts from outside their handler; by default, requeue them.
+
+    Return False if the first of them had already ended.
+
+    Args:
+        outcome_of: Returns the outcome of an attempt that has none yet.
+        error: For the signals and the report.
+        is_running: The handler may still be running and hold any lock, so nothing waits for it.
+    """
+    for attempt in attempts:
+        if not _scope_of(attempt).run(decide_own, attempt):
+            decide(attempt, outcome_of(attempt), error)
+    if owing := [one for one in attempts if one.unsent_signals]:
+        delay, within = (_RETURN_WITHIN, 0.0) if is_running else (0.0, _RECEIVE_WITHIN)
+        run_aside(_send_later, owing, delay, within=within)
+    submitted = [attempt.submit() for attempt in attempts]
+    return any(submitted[:1])
+
+
+def _scope_of(attempt: Attempt) -> Context:
+    return Context() if attempt.scope is None else attempt.scope.copy()
+
+
+def decide_own(attempt: Attempt) -> bool:
+    """Decide on what a chunk handler has set for a job. Return whether it has an outcome now."""
+    own = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
+    if own is not None and attempt.outcome is None:
+        if isinstance(own, Completion):
+            decide(attempt, success(attempt, own.result))
+        else:
+            decide(attempt, classify(attempt, own), own)
+    return attempt.outcome is not None
+
+
+def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | None = None) -> None:
+    """Set an attempt's outcome unless it has one, and prepare its signals and its report."""
+    if attempt.is_lost and _may_have_stopped_early(attempt, outcome):
+        # After an outage, the lease may turn out to be valid, and the outcome be recorded.
+        outcome = released(attempt)
+    report = prepare_report(attempt, outcome, error)
+    with attempt.lock:
+        if attempt.outcome is not None:
+            return
+        if isinstance(outcome, Ending):
+            outcome = _with_start(attempt, outcome)
+        if attempt.started_at is not None:
+            attempt.seconds = attempt.seconds or perf_counter() - attempt.started_at
+            attempt.report = report
+            if signals.job_finished.receivers or signals.job_failed.receivers:
+                attempt.unsent_signals = list(_signals(attempt, outcome, error))
+        attempt.outcome, attempt.phase = outcome, Phase.DECIDED
+
+
+def success(attempt: Attempt, result: Any) -> Success:
+    """Return the outcome of an attempt whose handler returned ``result``. Never raises."""
+    job = attempt.job
+    outcome = Success(job.id, job.fence_token, None)
+    outcome.overrides_cancellation = has_exact_outcomes() and _has_done_all(attempt)
+    outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
+    try:
+        if result is not None:
+            text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+            if seals_values(attempt.context):
+                text = RESULT.dumps(job.id, json.loads(text))
+            outcome.result = adapt_result(text, attempt.context.database)
+    except BaseException as error:  # the result's own methods may raise anything
+        # The work is done, so this must not cause a retry.
+        message = "The job's result was not stored: %s id=%s name=%s"
+        log(logging.ERROR, message, reason := message_of(error), job.id, job.job_name)
+        outcome.result = encode_unkept(reason)
+    outcome.log = log_to_store(attempt.context, has_failed=False)
+    return outcome
+
+
+def _has_done_all(attempt: Attempt) -> bool:
+    """Return whether a handler that returned had no reason to stop early, and can't be undone."""
+    is_atomic = attempt.definition is not None and attempt.definition.atomic
+    return not (is_atomic or has_seen_stop(attempt.context) or attempt.running._is_cut_short)
+
+
+def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
+    if isinstance(outcome, Ending):
+        return outcome.outcome is Outcome.CANCELLED
+    job = attempt.definition
+    sees_context = job is None or bool(job.takes_context or job.chunk)
+    return isinstance(outcome, Success) and sees_context and not attempt.lifecycle.is_external
+
+
+def _with_start(attempt: Attempt, ending: Ending) -> Ending:
+    """Add whether the handler was called, for the endings whose effect depends on that."""
+    is_cut_short = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
+    if not (is_cut_short or ending.outcome is Outcome.RELEASED):
+        return ending
+    if ending.has_started is False or not attempt.has_begun:
+        return replace(ending, has_started=False)
+    # Only the job's row tells how far a child process got.
+    is_unknown = attempt.runs_once and attempt.pool == PROCESSES
+    return replace(ending, has_started=None) if is_unknown else ending
+
+
+def _signals(
+    attempt: Attempt, decided: AttemptOutcome, error: BaseException | None
+) -> Iterator[tuple[Signal, dict[str, Any]]]:
+    outcome, will_retry = _forecast(attempt, decided)
+    named = {
+        "context": attempt.context,
+        "outcome": outcome,
+        "error": error,
+        "duration": attempt.seconds,
+        "will_retry": will_retry,
+    }
+    yield signals.job_finished, named
+    # isinstance() would read the error's __class__, which the project can override.
+    has_asked = will_retry and issubclass(type(error), Retry)
+    if outcome in FAILURES and decided.outcome in FAILURES and not has_asked:
+        yield signals.job_failed, named
+
+
+def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]:
+    """Return the outcome that the database should record, and whether the job should run again.
+
+    Only signals may use this: they are sent in the handler's thread, before the write.
+    """
+    context, definition, outcome = attempt.context, attempt.definition, decided.outcome
+    reason, has_attempts = context._stop_reason, context.attempt < context.max_attempts
+    is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
+    stands = isinstance(decided, Success) and decided.overrides_cancellation
+    is_irrevocable = stands or (outcome is Outcome.COMPLETED and is_committed)
+    if reason is StopReason.LEASE_LOST:
+        return Outcome.LOST, has_attempts
+    if reason is StopReason.FORCE_STOP or outcome is Outcome.CANCELLED:
+        return Outcome.CANCELLED, False
+    if reason is StopReason.CANCELLED and not is_irrevocable:
+        return Outcome.CANCELLED, False
+    if not isinstance(decided, Ending) or decided.has_started is False:
+        return outcome, outcome is not Outcome.COMPLETED
+    if outcome is Outcome.RELEASED and attempt.runs_once:
+        return Outcome.LOST, False
+    return outcome, outcome not in FAILURES or (decided.may_retry and has_attempts)
+
+
+def send_signals(attempts: Sequence[Attempt]) -> None:
+    """Send ``job_finished`` and ``job_failed``, unless another thread has. Never raises."""
+    for attempt in attempts:
+        for signal, named in attempt.take_signals():
+            send(signal, attempt.definition, **named)
+
+
+async def asend_signals(attempts: Sequence[Attempt]) -> None:
+    """Like ``send_signals``, in an event loop. Ignores cancellation: the outcomes are decided."""
+    for attempt in attempts:
+        for signal, named in attempt.take_signals():
+            with suppress(asyncio.CancelledError):
+                await asend(signal, attempt.definition, **named)
+
+
+def _send_later(attempts: Sequence[Attempt], delay: float) -> None:
+    deadline = monotonic() + delay
+    while monotonic() < deadline and attempts[-1].unsent_signals:
+        sleep(0.01)
+    for attempt in attempts:
+        _scope_of(attempt).run(send_signals, [attempt])
+    # The receivers may have used the ORM.
+    close_connections()

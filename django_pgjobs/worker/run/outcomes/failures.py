@@ -1,0 +1,336 @@
+"""Endings: the record of an attempt that did not succeed, which decides if the job runs again.
+
+``classify`` turns a handler's exception into an ending. The other functions cover attempts that
+the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
+"""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from asyncio import CancelledError
+from contextlib import suppress
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from ....conf import LONGEST_DURATION
+from ....definitions.attempts.context import is_final_error, log_to_store
+from ....definitions.attempts.errors import (
+    MAX_MESSAGE,
+    MAX_TRACEBACK,
+    NEEDS_NEWER_CODE,
+    chain_of,
+    class_path,
+    fingerprint_of,
+    message_of,
+    storable,
+    traceback_of,
+)
+from ....definitions.attempts.free_retries import count_retry, slowdown
+from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
+from ....definitions.attempts.stderr import with_stderr
+from ....definitions.definition import JobDefinition
+from ....definitions.gates.exhaustion import LimitExhausted, exhaustion_in
+from ....definitions.pools import ASYNC
+from ....definitions.registry import registry
+from ....definitions.retries import (
+    Backoff,
+    backoff_bounds,
+    chosen_delay,
+    longest_backoff,
+    may_succeed,
+)
+from ....exceptions import (
+    EncryptionKeyMissing,
+    EventRefused,
+    JobTimeout,
+    MigrationPending,
+    NewerPayload,
+    PoisonPill,
+    ProcessDied,
+    StorageUnavailable,
+)
+from ....outcomes import Cancel, Expired, Postponed, Retry, Snooze, Suspended, suspension_in
+from ....schema.gate_names import LIMIT
+from ....states import EXPIRED, FAILURES, Outcome
+from ....store.finish import Ending
+from ....store.migrations import awaited_migration
+from ...attempts import Attempt
+from .reporting import log
+from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
+
+#: A job that this process can't run, because it lacks the code, a key, a migration or the
+#: job's files, is requeued with a delay that grows by this much with each claim.
+_REQUEUE_DELAY: Final = timedelta(seconds=15)
+_MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
+
+#: A job that finds its limit exhausted more often in a row may be the cause, as a prompt above
+#: a token limit is. It gets a delay of its own, because each start holds up all the other jobs.
+_USUAL_EXHAUSTIONS: Final = 3
+_MAX_EXHAUSTION_DELAY: Final = timedelta(hours=1)
+
+
+def classify(attempt: Attempt, error: BaseException) -> Ending:
+    """Return the ending of an attempt whose handler raised ``error``. Never raises.
+
+    Inspecting an exception runs the project's code, such as ``__str__``. If that raises too, the
+    attempt is an ordinary failure: it must neither stop the worker nor be retried forever.
+    """
+    try:
+        ending = _interrupted(attempt, error) or _classify(attempt, error)
+    except BaseException as failure:
+        ending = _uninspectable(attempt, failure)
+    with suppress(BaseException):
+        ending = attempt.lifecycle.amend(ending, attempt.context, error)
+    kept = log_to_store(attempt.context, has_failed=ending.outcome in FAILURES)
+    return ending if kept is None else replace(ending, log=kept)
+
+
+def _classify(attempt: Attempt, error: BaseException) -> Ending:
+    job_id, fence_token = attempt.key
+    match error := suspension_in(error) or exhaustion_in(error) or error:
+        case LimitExhausted():
+            return _exhausted(attempt, error)
+        case Snooze() | Suspended():
+            return _snoozed(attempt, error)
+        case Cancel():
+            return Ending(
+                id=job_id,
+                fence_token=fence_token,
+                outcome=Outcome.CANCELLED,
+                error_class=class_path(error),
+                error_message=message_of(error),
+                fingerprint=EXPIRED if isinstance(error, Expired) else None,
+            )
+        case EncryptionKeyMissing() | NewerPayload():
+            return for_newer_code(attempt, class_path(error), str(error))
+        case StorageUnavailable():
+            log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
+            return _postponed(attempt, class_path(error), str(error))
+    return _failed(attempt, error)
+
+
+def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:
+    (job_id, fence_token), delay = attempt.key, _checked(error.delay)
+    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay)
+    if isinstance(error, Postponed):
+        ending = _slowed(attempt, ending, "postponed")
+    return _with_error(ending, error.__cause__)
+
+
+def _with_error(ending: Ending, error: BaseException | None) -> Ending:
+    if error is None:
+        return ending
+    return replace(ending, error_class=class_path(error), error_message=message_of(error))
+
+
+def _slowed(attempt: Attempt, ending: Ending, cause: str) -> Ending:
+    """Count a free retry, and lengthen its delay if the job has had many."""
+    retry = count_retry(attempt.context, cause)
+    delay = max(ending.delay or timedelta(0), slowdown(retry.number))
+    return replace(ending, delay=delay, outages=retry.counts)
+
+
+def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
+    """Return a snooze that also closes a limit."""
+    job, name, duration = attempt.job, error.limit_name, _checked(error.delay)
+    own = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
+    if own is None:
+        message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
+        log(logging.WARNING, message, name, job.id, job.job_name)
+    retry = count_retry(attempt.context, "exhausted")
+    delay = slowdown(
+        retry.number, after=_USUAL_EXHAUSTIONS, base=duration, cap=_MAX_EXHAUSTION_DELAY
+    )
+    cause = "" if error.__cause__ is None else f" {message_of(error.__cause__)}"
+    return Ending(
+        id=job.id,
+        fence_token=job.fence_token,
+        outcome=Outcome.SNOOZED,
+        # Without a delay, admission blocks the job with the others, and they all resume together.
+        delay=delay if own else max(delay, duration),
+        error_class=None if error.__cause__ is None else class_path(error.__cause__),
+        error_message=storable(message_of(error) + cause, MAX_MESSAGE),
+        traceback=traceback_of(error) if delay else None,
+        outages=retry.counts,
+        exhausted_gate=own or _unkeyed_gate(name),
+        exhausted_for=duration,
+    )
+
+
+def _unkeyed_gate(name: str) -> str | None:
+    """Return the gate of a limit that other jobs declare, unless it is unknown or has keys."""
+    limits = (limit for job in registry for limit in job.limits if limit.name == name)
+    return next((one.gate_of(0, {}) for one in limits if not (one.by or one.per_tenant)), None)
+
+
+def _interrupted(attempt: Attempt, error: BaseException) -> Ending | None:
+    """Return the ending of a task that the worker itself has cancelled, which is no failure."""
+    if not (isinstance(error, CancelledError) and attempt.pool == ASYNC):
+        return None
+    if attempt.context.is_cancelled:
+        return _classify(attempt, Cancel("The job was cancelled while running."))
+    return released(attempt) if attempt.context.is_stopping else None
+
+
+def _failed(attempt: Attempt, error: BaseException) -> Ending:
+    job_id, fence_token = attempt.key
+    if (definition := attempt.definition) is None:
+        return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
+    if isinstance(error, TypeError):
+        mismatch = definition.find_argument_error(attempt.context.arguments)
+        if mismatch is not None:
+            # The arguments don't match the handler's signature, so none of its code has run.
+            ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))
+            return replace(ending, has_started=False)
+    backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
+    failure = Ending(
+        id=job_id,
+        fence_token=fence_token,
+        outcome=Outcome.TIMEOUT if isinstance(error, JobTimeout) else Outcome.FAILED,
+        may_retry=not is_final_error(attempt.context, error)
+        and may_succeed(error, retry_on=definition.retry_on, discard_on=definition.discard_on),
+        delay=_delay(definition, attempt, error),
+        backoff_base=backoff.base if backoff else None,
+        backoff_cap=backoff.cap if backoff else None,
+        error_class=class_path(error),
+        error_message=message_of(error),
+        traceback=with_stderr(traceback_of(error), error, attempt.context),
+        fingerprint=fingerprint_of(error),
+        is_refusal=isinstance(error, EventRefused) and not error.is_outage,
+    )
+    # Another framework has already acted on its task's error.
+    if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):
+        return uncounted_after_shutdown(attempt, failure)
+    if definition.breaker:
+        failure = _under_breaker(attempt, definition, failure)
+    if isinstance(error, Retry):
+        return failure
+    if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
+        return _until_migrated(attempt, failure, migration)
+    return uncounted(attempt, failure, error)
+
+
+def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending) -> Ending:
+    """Slow down a job that keeps failing as a probe: its backoff grows only with its attempts."""
+    retry, number = count_retry(attempt.context, "breaker"), attempt.context.attempt
+    # Only the database knows if this failure counts, so take them all, less the earlier attempts.
+    least, usual = slowdown(retry.number - (number - 1)), failure.delay
+    if usual is None:
+        usual = longest_backoff(*backoff_bounds(definition.backoff), number)
+    return replace(failure, delay=least if least > usual else failure.delay, outages=retry.counts)
+
+
+def _until_migrated(attempt: Attempt, failure: Ending, migration: str) -> Ending:
+    """Requeue a job a limited number of times: the migration may not be what it lacks."""
+    retry = count_retry(attempt.context, "unmigrated")
+    if not retry.is_allowed:
+        return failure
+    error = MigrationPending(f"A query failed while the migration {migration} was unapplied.")
+    log(logging.WARNING, "%s The job is requeued. id=%s", error, attempt.job.id)
+    problem = f"{error}\n{failure.error_class}: {failure.error_message}"
+    ending = _postponed(attempt, class_path(error), problem)
+    return replace(ending, traceback=failure.traceback, outages=retry.counts)
+
+
+def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
+    if isinstance(error, Retry) and error.delay is not None:
+        return _checked(error.delay)
+    return chosen_delay(definition.backoff, attempt.context.attempt, error)
+
+
+def _checked(delay: timedelta) -> timedelta:
+    """Validate and clamp a delay: a subclass of Retry or Snooze may have skipped our checks."""
+    if not isinstance(delay, timedelta):
+        raise TypeError(f"delay must be a timedelta, not {delay!r}.")
+    return min(max(delay, timedelta(0)), LONGEST_DURATION)
+
+
+def _uninspectable(attempt: Attempt, failure: BaseException) -> Ending:
+    """Return the ending of an attempt whose exception raised ``failure`` when inspected."""
+    job_id, fence_token = attempt.key
+    # Bypass attribute lookup, because the class may override __traceback__.
+    frames = vars(BaseException)["__traceback__"].__get__(failure)
+    return Ending(
+        id=job_id,
+        fence_token=fence_token,
+        outcome=Outcome.FAILED,
+        error_class=class_path(failure),
+        error_message=f"The handler's exception cannot be inspected: {message_of(failure)}",
+        traceback=storable("".join(traceback.format_tb(frames)), MAX_TRACEBACK),
+    )
+
+
+def released(
+    attempt: Attempt, *, delay: timedelta = timedelta(0), error: Exception | None = None
+) -> Ending:
+    """Return an ending that requeues the job without counting the attempt."""
+    job_id, fence_token = attempt.key
+    ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
+    if error is None and not attempt.has_begun:
+        # It was only waiting for a slot.
+        return ending
+    return _slowed(attempt, _with_error(ending, error), "requeued")
+
+
+def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
+    """Requeue a job that needs newer code or settings, as happens during a deploy.
+
+    The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
+    """
+    message = "%s The job is requeued for a worker with newer code. id=%s"
+    log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
+    return _postponed(attempt, error_class, problem)
+
+
+def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
+    delay = min(_REQUEUE_DELAY * attempt.job.claims, _MAX_REQUEUE_DELAY)
+    return replace(
+        released(attempt),
+        delay=delay,
+        outages=None,
+        error_class=error_class,
+        error_message=storable(problem, MAX_MESSAGE),
+        fingerprint=NEEDS_NEWER_CODE,
+        has_started=attempt.has_begun,
+    )
+
+
+def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> Ending:
+    """Return the ending of a handler that raised nothing, with its ``stack`` as the traceback."""
+    return replace(classify(attempt, error), traceback=storable(stack, MAX_TRACEBACK) or None)
+
+
+def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
+    """Return the ending of an attempt that was killed after a cancellation or a lost lease.
+
+    The attempt is not counted, because the job didn't crash the process. Whatever the ending, the
+    database records a cancelled job as cancelled and rejects the outcome of a lost attempt.
+    """
+    return released(attempt, error=error)
+
+
+def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: bool) -> Ending:
+    """Return the ending of an attempt whose process died. It counts, and the job is retried.
+
+    The exception is a job that was already suspected of crashing processes and has now crashed a
+    fresh one on its own. That is a poison pill, and the job is dead. A process that got the
+    signal of a shutdown hasn't crashed.
+
+    Args:
+        stack: The stack that the process wrote when it crashed. May be empty.
+        is_first: Whether this was the process's first job, so no other job can be the cause.
+    """
+    wait_for_shutdown(attempt.context, error)
+    ending = replace(stopped_at(attempt, error, stack), outcome=Outcome.LOST)
+    if is_caused_by_shutdown(attempt.context, error):
+        return uncounted_after_shutdown(attempt, ending)
+    if not (attempt.is_suspect and is_first):
+        return ending
+    pill = PoisonPill(
+        f"Poison pill: the job has crashed a third process, this time running alone. {error}"
+    )
+    return replace(
+        ending, may_retry=False, error_class=class_path(pill), error_message=message_of(pill)
+    )

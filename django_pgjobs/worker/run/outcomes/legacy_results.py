@@ -1,0 +1,44 @@
+"""Store results in the form that the site's previous release reads, for deploys and rollbacks.
+
+No form of a tuple, a set or a dict with integer keys suits every release: 0.3 raises an error for
+the very tags that 0.4 to 0.6 need.
+"""
+
+from __future__ import annotations
+
+import logging
+from functools import cache
+
+import psycopg
+
+from ....conf import get_settings
+from ....definitions.arguments.old_workers import guard_result, needs_guard
+from ....migrations._origin import FROM_0_3
+from ....store.connections.sessions import SessionOptions, connect
+from ....store.migrations import list_applied_migrations
+from ...outages import describe
+
+logger = logging.getLogger("django_pgjobs")
+
+
+def adapt_result(text: str, alias: str) -> str:
+    """Return an encoded result as it is stored in a database."""
+    return guard_result(text) if needs_guard(text) and has_legacy_results(alias) else text
+
+
+def has_legacy_results(alias: str) -> bool:
+    """Return whether 0.3 may read a database's results. Each process asks the database once."""
+    if (choice := get_settings().legacy_results) is not None:
+        return choice
+    try:
+        return _is_from_0_3(alias)
+    except psycopg.Error as error:
+        logger.warning("Could not read the migrations of %r: %s", alias, describe(error))
+        return False
+
+
+@cache
+def _is_from_0_3(alias: str) -> bool:
+    # The handler's own connection may be in a failed transaction, or in another thread.
+    with connect(alias, "pgjobs inquiry", SessionOptions(keeps_state=False)) as connection:
+        return FROM_0_3 in list_applied_migrations(connection)

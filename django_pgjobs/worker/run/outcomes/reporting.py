@@ -1,0 +1,205 @@
+"""Report what was recorded of an attempt, to the log and to Sentry. Nothing here raises.
+
+The line is logged directly and not by a signal receiver, because sending a signal costs as much as
+all the other overhead of a small job.
+
+``send_robust`` catches every ``Exception`` from a receiver, but not SystemExit and the like, nor
+an exception that a log handler raises while the error is logged. Those are caught here, because
+they must not kill a worker thread or lose an outcome.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextvars import copy_context
+from typing import Any, Final
+
+from django.dispatch import Signal
+
+from .... import signals
+from ....conf import get_settings
+from ....definitions.arguments.encryption import has_encrypted
+from ....definitions.attempts.context import StopReason, tell_to_stop
+from ....definitions.definition import JobDefinition
+from ....outcomes import Retry
+from ....sentry import find_reporter
+from ....sentry.marks import IS_REPORTED
+from ....states import EXPECTED, FAILURES, FINAL, JobStatus
+from ....store.execute import WorkerId
+from ....store.finish import AttemptOutcome, EndedJob, Ending
+from ....store.maintenance.upkeep import ReapedAttempt
+from ...attempts import Attempt
+from ...watchdog import run_aside
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+_NO_SCOPE: Final = nullcontext()
+_SENTRY_FAILED: Final = "Reporting to Sentry failed"
+
+
+def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContextManager[None]:
+    """Return the Sentry scope of an attempt, which also covers its signals and its log line."""
+    return _NO_SCOPE if find_reporter() is None else _sentry_scope(definition, attempt)
+
+
+@contextmanager
+def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
+    encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
+    # The payload may be encrypted although this code no longer asks for that.
+    is_private = bool(encrypts) or any(has_encrypted(one.job.payload) for one in attempt.together)
+    contexts = [one.context for one in attempt.together]
+    stack = ExitStack()
+    with errors_logged(_SENTRY_FAILED):
+        if reporter := find_reporter():
+            stack.enter_context(reporter.attempt(contexts, is_private=is_private))
+    for one in attempt.together:
+        one.scope = copy_context()
+    try:
+        yield
+    finally:
+        with errors_logged(_SENTRY_FAILED):
+            stack.close()
+
+
+def prepare_report(
+    attempt: Attempt, outcome: AttemptOutcome, error: BaseException | None
+) -> Callable[[EndedJob], None] | None:
+    """Return what reports an attempt after the write, or None if nothing would receive that.
+
+    It runs with the caller's context variables, which hold Sentry's scope and a log's bindings.
+    """
+    reporter = find_reporter()
+    if not (reporter or isinstance(outcome, Ending) or logger.isEnabledFor(logging.INFO)):
+        return None
+    variables = copy_context()
+    if reporter:
+        with errors_logged(_SENTRY_FAILED):
+            variables = reporter.copy_scope(has_failed=outcome.outcome in FAILURES)
+    return lambda stored: variables.run(report, attempt, error, stored)
+
+
+def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
+    """Log an attempt's one line, never with the arguments, and tell Sentry if the job is over."""
+    context, outcome, is_dead = attempt.context, stored.outcome, stored.status == JobStatus.DEAD
+    extra: dict[str, object] = {
+        "job_id": context.id,
+        "job_name": context.name,
+        "attempt": context.attempt,
+        "queue": context.queue,
+        "worker_id": context.worker_id,
+        "outcome": str(outcome),
+    }
+    if was_interrupted(attempt, stored):
+        extra |= _tell_sentry(attempt, None, stored)
+        message = "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s"
+        log(logging.ERROR, message, context.id, context.name, extra=extra)
+        job, worker = attempt.job, WorkerId(context.worker_id)
+        lost = ReapedAttempt(
+            job.id, job.job_name, job.queue_name, worker, job.attempt, JobStatus.DEAD
+        )
+        send(signals.attempt_lost, None, attempt=lost)
+        return
+    # isinstance() would read the error's __class__, which the project can override.
+    is_error = outcome in FAILURES and not issubclass(type(error), Retry)
+    if is_expected(attempt.outcome):
+        is_dead = is_error = False
+    log(
+        logging.ERROR if is_dead else logging.WARNING if is_error else logging.INFO,
+        "job %s: id=%s name=%s attempt=%s/%s queue=%s tenant=%s duration_ms=%.1f worker=%s",
+        str(outcome),
+        context.id,
+        context.name,
+        context.attempt,
+        context.max_attempts,
+        context.queue,
+        context.tenant_id,
+        (attempt.seconds or 0) * 1000,
+        context.worker_id,
+        exc_info=error if is_error else None,
+        extra=extra | _tell_sentry(attempt, error, stored),
+    )
+
+
+def is_report(record: logging.LogRecord) -> bool:
+    """Return whether ``report`` has logged this record."""
+    return record.name == logger.name and hasattr(record, "outcome")
+
+
+def is_expected(outcome: AttemptOutcome | None) -> bool:
+    """Return whether an attempt has failed with an error that should alert no one."""
+    return isinstance(outcome, Ending) and outcome.fingerprint == EXPECTED
+
+
+def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:
+    """Return whether a requeue has made a job dead, because its only attempt had started."""
+    return stored.status == JobStatus.DEAD and attempt.is_requeued
+
+
+def _tell_sentry(
+    attempt: Attempt, error: BaseException | None, stored: EndedJob
+) -> dict[str, bool]:
+    """Report a job that is over. Return the ``extra`` of its log line."""
+    if stored.status in FINAL and (reporter := find_reporter()):
+        job, is_dead = attempt.job, stored.status == JobStatus.DEAD
+        with errors_logged(_SENTRY_FAILED):
+            if is_dead and error is None and not is_expected(attempt.outcome):
+                cause = "it was interrupted" if attempt.is_requeued else "its last attempt failed"
+                reporter.note_loss(job.id, job.job_name, job.queue_name, cause)
+            reporter.note_end(attempt.context, error, is_dead=is_dead)
+            return {IS_REPORTED: True} if is_dead else {}
+    return {}
+
+
+_RAISED: Final = "A signal receiver raised an error that is not a subclass of Exception"
+
+
+def send(signal: Signal, sender: object, **named: Any) -> None:
+    """Call the receivers of a signal. Never raises."""
+    if not signal.receivers:
+        return
+    with errors_logged(_RAISED):
+        signal.send_robust(sender, **named)
+
+
+def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
+    """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
+    if (end_leftovers := attempt.end_leftovers) is not None:
+        attempt.end_leftovers = None
+        run_aside(end_leftovers, attempt.running)
+    if attempt.is_lost:
+        return
+    tell_to_stop(attempt.context, reason)
+    send(signals.lease_lost, Attempt, job_id=attempt.job.id, fence_token=attempt.job.fence_token)
+
+
+async def asend(signal: Signal, sender: object, **named: Any) -> None:
+    """Like ``send``, but lets CancelledError through. Sync receivers run in a thread."""
+    if not signal.receivers:
+        return
+    with errors_logged(_RAISED, but=(asyncio.CancelledError, GeneratorExit)):
+        await signal.asend_robust(sender, **named)
+
+
+@contextmanager
+def errors_logged(message: str, *, but: tuple[type[BaseException], ...] = ()) -> Iterator[None]:
+    """Log and suppress everything that the block raises, except for the types in ``but``."""
+    try:
+        yield
+    except but:
+        raise
+    except BaseException:
+        log(logging.ERROR, message, exc_info=True)
+
+
+def log(level: int, message: str, *args: object, **options: Any) -> None:
+    """Like ``Logger.log``, but never raises, even if a log handler does."""
+    with suppress(BaseException):
+        logger.log(level, message, *args, stacklevel=2, **options)
+
+
+def log_aside(level: int, message: str, *args: object) -> None:
+    """Like ``log``, but wait only a second: a handler may hold one of logging's locks."""
+    run_aside(log, level, message, *args, within=1.0)

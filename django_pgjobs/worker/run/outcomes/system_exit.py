@@ -1,0 +1,80 @@
+"""``sys.exit(0)`` in a handler: a success, as under cron, unless it has cut the work short."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from functools import cache, wraps
+from traceback import walk_tb
+from typing import Any, Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ....definitions.attempts.chunks import ChunkedJob
+from ....definitions.attempts.context import mark_final_error
+from ....definitions.attempts.results import has_exact_outcomes
+from ....definitions.steps.journal import Journal
+from ...attempts import Attempt
+
+_ROLLED_BACK: Final = "pgjobs_has_rolled_back"
+_STEP_CALLS: Final = (Journal.call.__code__, Journal.acall.__code__)
+
+#: They return when an email or event is delivered. An exit is their backend's, and proves nothing.
+_OWN_JOBS: Final = ("django_pgjobs.mail.", "django_pgjobs.outbox.")
+
+
+@cache
+def track_rollbacks() -> None:
+    """Mark each SystemExit that rolls back an ``atomic`` block. Django has no signal for that."""
+    for name in ("rollback", "savepoint_rollback"):
+        setattr(BaseDatabaseWrapper, name, _marking(getattr(BaseDatabaseWrapper, name)))
+
+
+def _marking(rollback: Callable[..., None]) -> Callable[..., None]:
+    @wraps(rollback)
+    def mark_and_roll_back(*args: Any, **kwargs: Any) -> None:
+        if issubclass(type(error := sys.exception()), SystemExit):
+            vars(error)[_ROLLED_BACK] = True
+        rollback(*args, **kwargs)
+
+    return mark_and_roll_back
+
+
+def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
+    """Return whether a handler's exit counts as returning None.
+
+    Raises:
+        RuntimeError: The exit claims a success, but has undone or skipped some of the work.
+    """
+    first = chunk[0]
+    is_zero = error.code is None or (isinstance(error.code, int) and error.code == 0)
+    # The worker stops handlers with SystemExit too, and Celery stores no result after an exit.
+    if (
+        not (is_zero and has_exact_outcomes())
+        or first.running._is_cut_short
+        or first.lifecycle.is_external
+        or first.job.job_name.startswith(_OWN_JOBS)
+    ):
+        return False
+    first.lifecycle.check_success(first.context)
+    if (damage := _find_damage(chunk, error)) is None:
+        return True
+    failure = RuntimeError(
+        f"The handler's sys.exit() {damage}. Return instead, or catch SystemExit."
+    )
+    for attempt in chunk:
+        # Each retry would repeat the side effects, and end in the same way.
+        mark_final_error(attempt.context, failure)
+    raise failure from error
+
+
+def _find_damage(chunk: Sequence[Attempt], error: SystemExit) -> str | None:
+    if _ROLLED_BACK in vars(error):
+        return "rolled back an atomic block"
+    if any(frame.f_code in _STEP_CALLS for frame, _ in walk_tb(error.__traceback__)):
+        return "left a step unfinished"
+    if len(chunk) > 1 and any(
+        isinstance(one.context, ChunkedJob) and one.context.outcome is None for one in chunk
+    ):
+        return "left jobs of its chunk without an outcome"
+    return None

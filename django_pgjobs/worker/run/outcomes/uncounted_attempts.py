@@ -1,0 +1,87 @@
+"""An attempt that failed because of a shutdown or its database's outage doesn't count.
+
+A handler can also cause such an error itself, by ending its session or filling the disk, and
+nothing tells that from an outage. So a job has a limited number of free retries, counted in its
+meta.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from django.db import connections
+
+from ....definitions.attempts.errors import chain_of
+from ....definitions.attempts.free_retries import SHUTDOWN, count_retry
+from ....exceptions import JobInterrupted, JobTimeout
+from ....states import Outcome
+from ....store.finish import Ending
+from ....store.outages import connection_of, failed_to_connect, is_unavailable
+from ...attempts import Attempt
+from .reporting import log
+
+#: The delay grows by a second with each free retry, up to this many.
+_LONGEST_DELAY: Final = 30
+
+
+def uncounted(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
+    """Return the ending that requeues a failed attempt, or ``failure`` if that counts."""
+    if (kind := _kind_of(attempt, failure, error)) is None:
+        return failure
+    retry = count_retry(attempt.context, kind)
+    if not retry.is_allowed:
+        return failure
+    message = (
+        "A database error interrupted a job, which is requeued unless cancelled: id=%s error=%s"
+    )
+    log(logging.WARNING, message, failure.id, failure.error_class)
+    return replace(
+        failure,
+        outcome=Outcome.RELEASED,
+        delay=timedelta(seconds=min(retry.number, _LONGEST_DELAY)),
+        fingerprint=None,
+        has_started=attempt.has_begun,
+        outages=retry.counts,
+    )
+
+
+def uncounted_after_shutdown(attempt: Attempt, failure: Ending) -> Ending:
+    """Like ``uncounted``, after a stop signal. ``retry_on`` and ``discard_on`` don't apply."""
+    retry = count_retry(attempt.context, SHUTDOWN)
+    if attempt.runs_once or not retry.is_allowed:
+        return failure
+    return replace(
+        failure,
+        outcome=Outcome.RELEASED,
+        may_retry=True,
+        delay=timedelta(0),
+        fingerprint=None,
+        outages=retry.counts,
+    )
+
+
+def may_repeat(attempt: Attempt, failure: Ending) -> bool:
+    """Return whether a handler that has started and failed may be called again."""
+    return failure.may_retry and not attempt.runs_once
+
+
+def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | None:
+    outage = next((one for one in chain_of(error) if _is_outage(one, attempt)), None)
+    if not attempt.has_begun:
+        return "unstarted" if outage or isinstance(error, JobInterrupted) else None
+    if outage is None or not may_repeat(attempt, failure):
+        return None
+    return "refused" if failed_to_connect(outage) else "interrupted"
+
+
+def _is_outage(error: BaseException, attempt: Attempt) -> bool:
+    if not is_unavailable(error) or (connection := connection_of(error)) is None:
+        return False
+    failed, own = connection.settings_dict, connections.settings[attempt.context.database]
+    is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
+    # A timeout that interrupts a query breaks the connection.
+    is_timeout = any(isinstance(one, JobTimeout) for one in chain_of(error))
+    return is_own and not (is_timeout or attempt.running._is_cut_short)

@@ -1,0 +1,311 @@
+"""Timeouts for sync handlers: a timer thread raises JobTimeout in the handler's thread.
+
+The exception arrives at the thread's next safe bytecode (interrupts.py), so a handler that is
+inside a C call sees it only when the call returns. A handler that is still running after the grace
+period is reported as overdue, and pools/stuck_handlers.py abandons and halts it.
+
+The next bytecode may belong to a destructor, or to a weakref or garbage collector callback. Python
+swallows their exceptions after passing them to ``sys.unraisablehook``, so a hook there detects the
+lost timeout and raises it again.
+
+Known limit on Python 3.11: a thread that fails to start leaves its state registered under the id
+of the thread that tried to start it, and receives that thread's exceptions. A handler in that
+thread never gets its timeout.
+"""
+
+from __future__ import annotations
+
+import math
+import sys
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import dataclass
+from datetime import timedelta
+from operator import itemgetter
+from queue import Empty, SimpleQueue
+from typing import Final, Protocol, Self
+
+from ....definitions.attempts.timeouts import NO_OVERTIME, Overtime, monotonic, uninterruptible
+from ....definitions.definition import JobDefinition
+from ....exceptions import JobTimeout
+from ...attempts import Attempt
+from ...process_changes import once, patch
+from ...watchdog import StallDetector, VitalThread, run_aside
+from ..executors import cancel_late_calls
+from .interrupts import Interrupt
+from .programs import kill_programs, waits_ended
+
+#: Seconds that the timer thread sleeps at most, so that a later deadline need not wake it.
+_LONGEST_SLEEP: Final = 1.0
+#: Seconds before a lost timeout is raised again, so that the callback that lost it can finish.
+_RAISE_AGAIN_AFTER: Final = 0.02
+
+#: The deadline that last raised JobTimeout in each thread, by thread id.
+_interrupted: Final[dict[int, Deadline]] = {}
+
+
+class Deadline:
+    """A context manager that limits how long its block may run.
+
+    JobTimeout is raised inside the block or not at all, never after it.
+
+    Args:
+        seconds: The time limit, or None for no limit.
+        is_wanted: Returns False if the block has noticed the timeout by itself.
+        around: Returns a context manager in which to interrupt the thread with this id.
+        afterwards: Callbacks for an ``Alarm``, each with its seconds after the limit. With these,
+            the timer outlasts the block, until ``stop`` is called.
+    """
+
+    def __init__(
+        self,
+        watch: DeadlineWatch,
+        seconds: float | None,
+        *,
+        is_wanted: Callable[[], bool] = lambda: True,
+        around: Callable[[int], AbstractContextManager[object]] = nullcontext,
+        afterwards: Sequence[tuple[float, Callable[[], object]]] = (),
+    ) -> None:
+        self._watch = watch
+        self.seconds = seconds
+        self._is_wanted = is_wanted
+        self._around = around
+        self._lock = threading.Lock()
+        self._thread_id: int | None = None
+        self._overtime = NO_OVERTIME
+        self._afterwards = afterwards
+        self._at = self._rings_at = math.inf
+        self._alarm = Alarm(self._ring)
+        self._later_alarms: list[Alarm] = []
+        self.has_passed = False
+
+    def start(self, seconds: float, overtime: Overtime) -> None:
+        """Start the timer with a limit that ``overtime`` postpones. The block starts it over."""
+        with self._lock:
+            self.seconds, self._overtime = seconds, overtime
+            self._at = monotonic() + seconds
+            self._schedule(self._at)
+
+    def stop(self) -> bool:
+        """Stop the timer. Return whether it may be started again.
+
+        Once its time was up it may not, because an interrupt or a callback can be on its way.
+        """
+        with self._lock:
+            self._at, self._thread_id = math.inf, None
+            if not self._later_alarms:
+                return True
+            for alarm in (self._alarm, *self._later_alarms):
+                self._watch.drop(alarm)
+            return False
+
+    @uninterruptible
+    def __enter__(self) -> Self:
+        with self._lock:
+            self._thread_id = threading.get_ident()
+            if self.seconds is not None:
+                self._at = monotonic() + self.seconds
+                self._schedule(self._at)
+        return self
+
+    @uninterruptible
+    def __exit__(self, *error: object) -> None:
+        with self._lock:
+            self._thread_id = None
+        if self.has_passed:
+            _interrupted.pop(threading.get_ident(), None)
+        if not self._afterwards:
+            self._watch.drop(self._alarm)
+
+    def _schedule(self, at: float) -> None:
+        # An alarm that rings too early sets itself again, so most starts leave the watch alone.
+        if at < self._rings_at:
+            self._rings_at = at
+            self._watch.add(at, self._alarm)
+
+    def _ring(self) -> None:
+        with self._lock:
+            self._rings_at = math.inf
+            if (at := self._at + self._overtime.seconds) > monotonic():
+                self._schedule(at)
+                return
+            self._at = math.inf
+            for delay, callback in self._afterwards:
+                self._later_alarms.append(alarm := Alarm(callback))
+                self._watch.add(at + delay, alarm)
+        self.expire()
+
+    def expire(self) -> None:
+        """Raise JobTimeout if the block is still running."""
+        with self._lock:
+            if (thread_id := self._thread_id) is None:
+                return
+            self.has_passed = True
+            _interrupted[thread_id] = self
+        run_aside(self._interrupt, thread_id)
+
+    def raise_again(self) -> None:
+        """Raise JobTimeout again shortly, unless the block has finished by then."""
+        self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, Alarm(self.expire))
+
+    def _interrupt(self, thread_id: int) -> None:
+        def is_wanted() -> bool:
+            return self._thread_id is not None and self._is_wanted()
+
+        with self._around(thread_id):
+            Interrupt(thread_id, JobTimeout, self._lock, is_wanted).send()
+
+
+@dataclass(slots=True, eq=False)
+class Alarm:
+    """Calls a function in the timer thread when it expires. It must not block or raise."""
+
+    callback: Callable[[], object]
+
+    def expire(self) -> None:
+        """Call the function."""
+        self.callback()
+
+
+class Expirable(Protocol):
+    """Something that a DeadlineWatch can schedule."""
+
+    def expire(self) -> None:
+        """Called when the time is up."""
+
+
+class DeadlineWatch:
+    """A timer thread that expires deadlines. It starts when the first one is added.
+
+    Adding and dropping a deadline are single dictionary operations without a lock. The thread
+    looks through all deadlines, which are about one for each slot.
+    """
+
+    def __init__(self) -> None:
+        self._pending: dict[Expirable, float] = {}
+        self._wakes_at = math.inf
+        self._wake_ups: SimpleQueue[None] = SimpleQueue()
+        self._rounds = 1
+        self._is_stopped = False
+        self._starting = threading.Lock()
+        self._thread = VitalThread(self._run, name="pgjobs-deadlines")
+
+    def stall_detector(self, limit: timedelta) -> StallDetector:
+        """Return a detector of a deadline that stays due for longer than ``limit``."""
+        return StallDetector(self._thread, self._progress, limit)
+
+    def _progress(self) -> int | None:
+        is_asleep = monotonic() < self._wakes_at < math.inf
+        return self._rounds if self._thread.is_alive() and not is_asleep else None
+
+    def add(self, at: float, deadline: Expirable) -> None:
+        """Expire ``deadline`` when the monotonic clock reaches ``at``, and at no other time."""
+        self._pending[deadline] = at
+        if at < self._wakes_at:
+            self._wake_ups.put(None)
+        if self._thread.ident is None:
+            with self._starting:
+                if self._thread.ident is None:
+                    _catch_lost_timeouts()
+                    self._thread.start()
+
+    def drop(self, deadline: Expirable) -> None:
+        """Cancel a deadline that is no longer needed."""
+        self._pending.pop(deadline, None)
+        if isinstance(deadline, Alarm):
+            # The thread may be holding a copy, which must not run or keep the job in memory.
+            deadline.callback = lambda: None
+
+    def stop(self) -> None:
+        """Stop the thread. Pending deadlines never expire."""
+        self._is_stopped = True
+        self._wake_ups.put(None)
+
+    def _run(self) -> None:
+        while not self._is_stopped:
+            # Until the next time is known, every new deadline must cause another round.
+            self._wakes_at = math.inf
+            self._expire_due()
+            self._wakes_at = min([monotonic() + _LONGEST_SLEEP, *self._pending.copy().values()])
+            self._rounds += 1
+            with suppress(Empty):
+                self._wake_ups.get(timeout=max(self._wakes_at - monotonic(), 0))
+                while True:
+                    self._wake_ups.get_nowait()
+
+    def _expire_due(self) -> None:
+        for deadline, at in sorted(self._pending.copy().items(), key=itemgetter(1)):
+            if at > monotonic():
+                return
+            if self._pending.get(deadline) == at:
+                self._pending.pop(deadline, None)
+                deadline.expire()
+                self._rounds += 1
+
+
+def explain_timeout(error: BaseException, job: JobDefinition | None) -> None:
+    """Add to a JobTimeout's message where its limit comes from, unless the job declares that."""
+    if type(error) is JobTimeout and job and not job.timeout and (limit := job.effective_timeout):
+        advice = " Reporting progress also starts it over." if job.progress_extends_timeout else ""
+        message = (
+            f"{error} The limit of {limit.total_seconds():g} s is PGJOBS['DEFAULT_TIMEOUT']. If "
+            f"the job needs longer, declare its own timeout, or timeout=False.{advice}"
+        )
+        error.args = (message,)
+
+
+@once
+def _catch_lost_timeouts() -> None:
+    """Install a ``sys.unraisablehook`` that raises lost timeouts again and passes on the rest."""
+    previous = sys.unraisablehook
+
+    def hook(lost: sys.UnraisableHookArgs) -> None:
+        deadline = _interrupted.get(threading.get_ident())
+        if deadline is not None and issubclass(lost.exc_type, JobTimeout):
+            deadline.raise_again()
+        else:
+            previous(lost)
+
+    patch(sys, "unraisablehook", hook)
+
+
+# The timer of a slot, which its attempts share, so that a timeout costs little until it fires.
+
+
+class SlotTimer:
+    """Times one attempt after another, including their signal receivers, which may hang too.
+
+    Args:
+        grace: Seconds between the timeout and the call of ``on_overdue``.
+    """
+
+    _attempt: Attempt
+
+    def __init__(
+        self, watch: DeadlineWatch, grace: float, on_overdue: Callable[[Attempt], None]
+    ) -> None:
+        self._deadline = Deadline(
+            watch,
+            None,
+            is_wanted=lambda: not self._attempt.running._is_cut_short,
+            around=lambda thread_id: waits_ended(self._attempt.running),
+            afterwards=(
+                # These free a handler that only waits for a program or an executor.
+                (grace / 2, lambda: run_aside(kill_programs, self._attempt.running)),
+                (grace / 2, lambda: run_aside(cancel_late_calls, self._attempt.running)),
+                (grace, lambda: run_aside(on_overdue, self._attempt)),
+            ),
+        )
+
+    def start(self, attempt: Attempt, seconds: float) -> Deadline:
+        """Start timing an attempt. Return the deadline in which to call its handler."""
+        self._attempt = attempt
+        self._deadline.start(seconds, attempt.context._overtime)
+        return self._deadline
+
+    def stop(self) -> bool:
+        """Stop timing the attempt. Return whether the timer can serve another one."""
+        if is_reusable := self._deadline.stop():
+            del self._attempt
+        return is_reusable

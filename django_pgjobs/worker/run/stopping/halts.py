@@ -1,0 +1,221 @@
+"""Halt the code of an attempt after its grace period, whichever exceptions it catches.
+
+That code is the handler, and the calls that an async handler makes in other threads. Each runs in
+a ``Haltable`` block. A thread that waits in C code is halted as soon as that returns.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import Awaitable, Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from inspect import iscoroutine
+from itertools import dropwhile
+from time import sleep
+from types import FrameType
+from typing import Any, Final, Self
+
+from ....conf import get_settings
+from ....definitions.attempts.context import JobContext, running_job
+from ....definitions.attempts.timeouts import has_timed_out, monotonic, uninterruptible
+from ....definitions.steps.branches import call_wrapper
+from ....definitions.steps.records import bind_to_step
+from ...watchdog import VitalThread, frames_of_thread, run_aside
+from .interrupts import Interrupt, may_raise_in
+from .origins import Origin, current_branch
+from .traps import Trap
+
+#: Seconds between looks at what an attempt is still running.
+_CHECK_EVERY: Final = 0.05
+
+#: Seconds before the exception is sent again.
+_REPEAT_AFTER: Final = 1.0
+
+_blocks: Final[set[Haltable]] = set()
+
+
+class Halted(BaseException):
+    """Raised in code that is still running after its attempt's grace period."""
+
+    @uninterruptible
+    def __init__(self, *args: object) -> None:
+        super().__init__(*args)
+        # Another thread that has looked at the stack may hold the last reference.
+        self._thread_id = threading.get_ident()
+
+    @uninterruptible
+    def __del__(self) -> None:
+        # A bare except discards the exception as it ends, so the next one arrives outside its try.
+        for block in _blocks.copy():
+            if block.halted_at and block.thread_id == self._thread_id and block.is_executing():
+                block.halt_again()
+
+
+class Haltable:
+    """A context manager around an attempt's code. Create it in the task that starts that code."""
+
+    def __init__(self, job: JobContext) -> None:
+        self.job = job
+        self._branch = current_branch()
+        self.thread_id = 0
+        self.halted_at = 0.0
+        self._frame: FrameType | None = None
+        self._sending: Future[None] | None = None
+        self._trap: Trap | None = None
+        self._first_caught_at = 0.0
+
+    @property
+    def origin(self) -> Origin:
+        """Where the code was started."""
+        return Origin(self.job.id, self.job._fence_token, self._branch, self.thread_id)
+
+    @uninterruptible
+    def __enter__(self) -> Self:
+        self.thread_id, self._frame = threading.get_ident(), sys._getframe(1)
+        _blocks.add(self)
+        return self
+
+    @uninterruptible
+    def __exit__(self, *error: object) -> None:
+        self._frame = None
+        _blocks.discard(self)
+        if self._trap:
+            self._trap.remove()
+
+    def is_executing(self) -> bool:
+        """Return whether its thread is in the block at this moment."""
+        return self._frame in frames_of_thread(self.thread_id)
+
+    def halt(self) -> None:
+        """Raise Halted in the block. Safe in any thread."""
+        self.halted_at = monotonic()
+        # A new interrupt would wait for cleanup code all over again.
+        if self._sending is None or self._sending.done():
+            interrupt = Interrupt(self.thread_id, Halted, threading.Lock(), self.is_executing)
+            self._sending = run_aside(interrupt.send, within=_CHECK_EVERY)
+
+    def halt_again(self) -> None:
+        """Raise Halted at the next safe point, after the block has discarded it."""
+        if self._trap is None:
+            self._trap, self._first_caught_at = Trap(self.thread_id, self._spring), monotonic()
+        # Not the frames of this call, which would keep the exception alive.
+        self._trap.set(dropwhile(_is_ours, frames_of_thread(self.thread_id)))
+        if self not in _blocks:
+            self._trap.remove()
+
+    def _spring(self, frame: FrameType) -> None:
+        if self._trap and self.is_executing() and may_raise_in(frame, self._first_caught_at):
+            self._trap.set(())
+            raise Halted
+
+
+def _is_ours(frame: FrameType) -> bool:
+    return frame.f_globals is globals() or frame.f_code is frames_of_thread.__code__
+
+
+class _HaltableCoroutine(Haltable):
+    """Awaits a coroutine. Once that is halted, it gets Halted instead of CancelledError."""
+
+    def __init__(self, job: JobContext, coroutine: Any) -> None:
+        super().__init__(job)
+        self._task = asyncio.current_task()
+        # Under a coroutine's names, so that stacks.py can follow it.
+        self.cr_await = coroutine
+        self.send, self.close = coroutine.send, coroutine.close
+
+    def __await__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        return self.send(None)
+
+    def throw(self, *error: Any) -> Any:
+        return self.cr_await.throw(Halted) if self.halted_at else self.cr_await.throw(*error)
+
+    def is_executing(self) -> bool:
+        return bool(self.cr_await.cr_running)
+
+    def halt(self) -> None:
+        super().halt()
+        if self._task is not None:
+            # The loop may be closed.
+            with suppress(RuntimeError):
+                self._task.get_loop().call_soon_threadsafe(self._cancel, self._task)
+
+    def _cancel(self, task: asyncio.Task[Any]) -> None:
+        if self in _blocks:
+            task.cancel()
+
+
+async def await_haltable(job: JobContext, awaitable: Awaitable[Any]) -> Any:
+    """Await an async handler, or one of its steps, so that it can be halted."""
+    call_wrapper.set(partial(await_haltable, job))
+    if not iscoroutine(awaitable):
+        return await awaitable
+    with _HaltableCoroutine(job, awaitable) as block:
+        return await block
+
+
+def haltable(call: Callable[[], Any]) -> Callable[[], Any]:
+    """Wrap a call that the running job, if there is one, passes to another thread."""
+    job = running_job()
+    return call if job is None else bind_to_step(partial(_call_in, Haltable(job), call))
+
+
+def _call_in(block: Haltable, call: Callable[[], Any]) -> Any:
+    with block:
+        return call()
+
+
+class HaltableExecutor(ThreadPoolExecutor):
+    """An event loop's default executor, whose calls are halted with their attempt."""
+
+    def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Run ``function`` in a thread."""
+        return super().submit(haltable(partial(function, *args, **kwargs)))
+
+
+def halt(job: JobContext) -> None:
+    """Raise Halted in the code of a fenced attempt, until that has ended. May block briefly."""
+
+    def repeat() -> None:
+        while _halt_blocks(job):
+            sleep(_CHECK_EVERY)
+
+    if _halt_blocks(job):
+        # The process may be out of threads, or exiting.
+        with suppress(RuntimeError):
+            VitalThread(repeat, name="pgjobs-halt").start()
+
+
+async def end_calls(job: JobContext) -> None:
+    """Halt the calls that an interrupted async handler has left, after the grace period.
+
+    After a timeout this waits for them, so that the retry doesn't run beside them.
+    """
+    grace = get_settings().timeout_grace.total_seconds()
+    if has_timed_out(job):
+        with suppress(asyncio.CancelledError):
+            while _blocks_of(job):
+                if has_timed_out(job, since=grace):
+                    await asyncio.wrap_future(run_aside(halt, job))
+                    return
+                await asyncio.sleep(_CHECK_EVERY)
+    if _blocks_of(job):
+        asyncio.get_running_loop().call_later(grace, run_aside, halt, job)
+
+
+def _blocks_of(job: JobContext) -> list[Haltable]:
+    return [one for one in _blocks.copy() if one.job is job and one.origin.is_in(job)]
+
+
+def _halt_blocks(job: JobContext) -> bool:
+    """Halt the attempt's blocks that are due. Return whether it has any blocks."""
+    for block in (blocks := _blocks_of(job)):
+        if block.origin.is_fenced(job) and monotonic() - block.halted_at > _REPEAT_AFTER:
+            block.halt()
+    return bool(blocks)

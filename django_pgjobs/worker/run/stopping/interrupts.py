@@ -1,0 +1,197 @@
+"""Raise an exception in another thread, at a point where that skips no cleanup.
+
+``PyThreadState_SetAsyncExc`` delivers an exception at the thread's next bytecode, which may lie
+between an ``acquire()`` and its ``try``. So the sender looks at the thread's stack, and waits
+while it is in such code. See https://docs.python.org/3/c-api/threads.html
+
+A loop may never be found at a safe point (safe_points.py). So the sender also sets a trap, with
+which the thread raises the exception itself at the next one. Python 3.11 can't do that: after
+some seconds of looking, its thread gets the exception wherever it is.
+
+A thread that logs in a loop is hardly ever found elsewhere, because it gives up the GIL when it
+writes. It raises the exception itself, as it creates its next log record.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import logging
+import sys
+import threading
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from subprocess import Popen
+from time import sleep
+from traceback import walk_stack
+from types import CodeType, FrameType
+from typing import Any, Final
+
+import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.transaction import Atomic
+
+from ....definitions.attempts.timeouts import (
+    MAY_INTERRUPT,
+    interruptible,
+    monotonic,
+    uninterruptible,
+)
+from ...process_changes import once, set_log_record_factory
+from ...watchdog import frames_of_thread
+from .safe_points import ARRIVES_LATE, can_raise, can_receive, is_cleaning_up, is_in_call
+from .traps import Trap
+
+#: Seconds between looks at a thread's stack.
+_RETRY_EVERY: Final = 0.005
+_RETRY_LATE_EVERY: Final = 0.05
+
+#: Seconds that an exception waits for cleanup code, which may be what hangs.
+CLEANUP_WITHIN: Final = 1.0
+
+#: Without a trap, it takes luck to find a busy thread between two cleanups. So wait longer.
+_BUSY_FACTOR: Final = 5
+
+#: Without the GIL, a thread doesn't stand still while we look.
+_HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
+
+_set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
+
+_waiting: Final[dict[int, Interrupt]] = {}
+
+uninterruptible(logging.Logger.handle)
+uninterruptible(logging.Handler.handle)
+uninterruptible(threading.Condition.__enter__)
+uninterruptible(threading.Condition.__exit__)
+uninterruptible(Popen.poll)
+# An executor that other jobs use would lose track of a process.
+uninterruptible(ProcessPoolExecutor.submit)
+# Django would lose track of the transaction, and a handler that goes on would lose its writes.
+uninterruptible(Atomic.__enter__)
+uninterruptible(Atomic.__exit__)
+uninterruptible(BaseDatabaseWrapper.connect)
+interruptible(psycopg.Connection.connect)
+interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
+
+
+@dataclass(frozen=True, slots=True)
+class Interrupt:
+    """An exception for a thread. ``is_wanted`` is called, and the exception set, with ``lock``."""
+
+    thread_id: int
+    kind: type[BaseException]
+    lock: threading.Lock
+    is_wanted: Callable[[], bool]
+    since: float = field(default_factory=monotonic)
+    _seen_at: set[tuple[CodeType, int]] = field(default_factory=set, init=False)
+
+    def send(self) -> None:
+        """Wait until the exception is raised, or no longer wanted."""
+        _hook_log_records()
+        with self.lock:
+            if self.is_wanted():
+                _waiting[self.thread_id] = self
+        trap = Trap(self.thread_id, self._spring)
+        try:
+            while True:
+                with self.lock:
+                    if _waiting.get(self.thread_id) is not self:
+                        return
+                    if self._try(trap):
+                        _waiting.pop(self.thread_id, None)
+                        return
+                is_blocked = _is_late(self.since, _BUSY_FACTOR)
+                sleep(_RETRY_LATE_EVERY if is_blocked else _RETRY_EVERY)
+        finally:
+            trap.remove()
+
+    def _spring(self, frame: FrameType) -> None:
+        if _waiting.get(self.thread_id) is self and may_raise_in(frame, self.since):
+            self.raise_here()
+
+    @uninterruptible
+    def raise_here(self) -> None:
+        """Raise the exception in its own thread, unless it has been sent meanwhile."""
+        with self.lock:
+            if _waiting.pop(self.thread_id, None) and self.is_wanted():
+                raise self.kind
+
+    def _try(self, trap: Trap) -> bool:
+        target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
+        if not (frames := frames_of_thread(self.thread_id)):
+            return True
+        position = frames[0].f_lasti
+        if not self.is_wanted():
+            return True
+        if not (_is_allowed(frames) and self._prepare(frames, position, trap)):
+            return False
+        # The thread may have run meanwhile. It can't between reading f_lasti and the call.
+        if not _HAS_GIL or (
+            frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position
+        ):
+            _set_async_exception(target, kind)
+            return True
+        return False
+
+    def _prepare(self, frames: list[FrameType], position: int, trap: Trap) -> bool:
+        """Set the trap if it is needed. Return whether to send the exception from here."""
+        if can_receive(frames[0], position) and not is_cleaning_up(frames):
+            if ARRIVES_LATE:
+                trap.set(frames[:1])
+            return True
+        if trap.set(frames):
+            # A call that doesn't return would never reach the trap.
+            return _is_late(self.since) and is_in_call(frames[0], position)
+        self._seen_at.add((frames[0].f_code, position))
+        return _is_late(self.since, _BUSY_FACTOR if len(self._seen_at) > 1 else 1)
+
+
+def may_raise_in(frame: FrameType, since: float) -> bool:
+    """Return whether a trap may raise an exception that has been due from the time ``since``."""
+    if not can_raise(frame, in_cleanup=_is_late(since)):
+        return False
+    frames = _stack_from(frame)
+    return _is_allowed(frames) and _spares_cleanup(frames[1:], since)
+
+
+def _is_late(since: float, factor: int = 1) -> bool:
+    return monotonic() - since > CLEANUP_WITHIN * factor
+
+
+def _spares_cleanup(frames: list[FrameType], since: float) -> bool:
+    return _is_late(since) or not is_cleaning_up(frames)
+
+
+def _is_allowed(frames: list[FrameType]) -> bool:
+    marks = (MAY_INTERRUPT.get(one.f_code) for one in frames)
+    is_allowed = next((mark for mark in marks if mark is not None), True)
+    return is_allowed and frames[0].f_globals is not vars(logging)
+
+
+def _stack_from(frame: FrameType) -> list[FrameType]:
+    return [one for one, _ in walk_stack(frame)]
+
+
+@once
+def _hook_log_records() -> None:
+    previous = logging.getLogRecordFactory()
+
+    def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
+        if due := _waiting.get(threading.get_ident()):
+            frames = _stack_from(sys._getframe())
+            if _is_allowed(frames) and _spares_cleanup(frames, due.since):
+                due.raise_here()
+        return previous(*args, **kwargs)
+
+    set_log_record_factory(create)
+
+
+def release_logging_locks() -> None:
+    """Release those that this thread holds. An exception from a signal handler can leave them."""
+    module: Any = logging
+    handlers = [reference() for reference in module._handlerList.copy()]
+    for lock in (module._lock, *(getattr(handler, "lock", None) for handler in handlers)):
+        with suppress(AttributeError):
+            while lock is not None and lock._is_owned():
+                lock.release()

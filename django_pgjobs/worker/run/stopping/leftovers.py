@@ -1,0 +1,115 @@
+"""End what an attempt alone holds: its programs, tasks, queued calls, queries and transactions.
+
+Every early end of an attempt goes through ``leftovers_ended``, whether its handler has returned or
+not. What other jobs can use keeps running: see sharing.py.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from time import sleep
+from typing import Any, Final
+
+from ....definitions.attempts.context import JobContext
+from ...watchdog import run_aside
+from ..connections.cleanup import cut_off
+from ..executors import cancel_late_calls
+from ..outcomes.reporting import errors_logged, log_aside
+from .origins import fence, started_by
+from .programs import awaited_programs_killed, has_programs_in_group, kill_programs
+from .sharing import find_shared
+
+#: Seconds that cancelled tasks get to clean up before their queries are refused.
+_TASKS_END_WITHIN: Final = 1.0
+
+_FAILED: Final = "Could not end what an attempt has started"
+
+
+@contextmanager
+def leftovers_ended(job: JobContext) -> Iterator[None]:
+    """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
+
+    A handler that still runs must get its outcome first, before it sees them fail.
+    """
+    with errors_logged(_FAILED):
+        try:
+            with awaited_programs_killed(job):
+                yield
+                # Before any search, during which the handler would go on.
+                fence(job, with_tasks=False)
+        finally:
+            _cancel_tasks(job)
+            cut_off(job)
+            kill_programs(job)
+            cancel_late_calls(job)
+
+
+def end_leftovers(job: JobContext) -> None:
+    """End the leftovers of a handler that has returned."""
+    with leftovers_ended(job):
+        pass
+
+
+async def aend_leftovers(job: JobContext) -> None:
+    """Like ``end_leftovers``, in an event loop. The attempt's tasks may clean up first."""
+    with suppress(asyncio.CancelledError):
+        if _running_tasks(job):
+            await asyncio.wrap_future(run_aside(_cancel_tasks, job))
+        if tasks := _running_tasks(job):
+            await asyncio.wait(tasks, timeout=_TASKS_END_WITHIN)
+    # Not in the loop's executor, whose threads may all be waiting for such programs.
+    with suppress(asyncio.CancelledError):
+        await asyncio.wrap_future(run_aside(end_leftovers, job))
+
+
+def _running_tasks(job: JobContext) -> list[asyncio.Task[Any]]:
+    return [task for task in started_by(job, asyncio.Task) if not task.done()]
+
+
+def _cancel_tasks(job: JobContext) -> None:
+    """Cancel an attempt's own tasks, and release the shared ones from it."""
+    with errors_logged(_FAILED):
+        tasks, names = started_by(job, asyncio.Task), []
+        shared = {} if all(task.done() for task in tasks) else find_shared(job)
+        for task, origin in tasks.items():
+            if task.done():
+                continue
+            if id(task) in shared and origin.branch:
+                origin.branch.is_shared = True
+                continue
+            if not task.cancelling():
+                names.append(getattr(task.get_coro(), "__qualname__", task.get_name()))
+            # Its loop may be closed.
+            with suppress(RuntimeError):
+                task.get_loop().call_soon_threadsafe(task.cancel)
+        if names:
+            message = "cancelled the tasks of an interrupted job: id=%s name=%s tasks=%s"
+            log_aside(logging.WARNING, message, job.id, job.name, names)
+
+
+def needs_new_process(job: JobContext, threads: list[threading.Thread]) -> bool:
+    """Return whether an attempt has left what only the end of its pool process can stop.
+
+    Args:
+        threads: Those that ran before the attempt.
+    """
+    if not _has_untracked(threads, {}):
+        return False
+    shared = find_shared(job)
+    for _ in range(10):
+        if not _has_untracked(threads, shared):
+            return False
+        # A killed process takes a moment to go.
+        sleep(0.01)
+    message = "replacing a process to end an interrupted job's threads and programs: id=%s name=%s"
+    log_aside(logging.WARNING, message, job.id, job.name)
+    return True
+
+
+def _has_untracked(threads: list[threading.Thread], shared: Mapping[int, Any]) -> bool:
+    new = [one for one in threading.enumerate() if one not in threads and id(one) not in shared]
+    return any(not one.name.startswith("pgjobs-") for one in new) or has_programs_in_group(shared)

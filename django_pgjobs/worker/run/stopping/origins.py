@@ -1,0 +1,115 @@
+"""Which attempt has started a program, a task or a call, and whether its code is fenced.
+
+Attempts share a process, so this is noted at the start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, field
+from typing import Any, Final
+from weakref import WeakKeyDictionary, WeakSet, WeakValueDictionary
+
+from ....definitions.attempts.context import JobContext, running_job
+from ....exceptions import LeaseLost
+
+
+@dataclass(slots=True)
+class Branch:
+    """One of the tasks that a handler has created, with the calls that it makes in threads.
+
+    Attributes:
+        is_shared: Other jobs use the task, so nothing that it does ends with the attempt.
+    """
+
+    is_shared: bool = False
+
+
+_branch: Final = ContextVar[Branch | None]("pgjobs_branch", default=None)
+
+#: Returns the caller's branch, or None outside of a handler's tasks.
+current_branch: Final = _branch.get
+
+
+@dataclass(slots=True)
+class Origin:
+    """Where a program, a task or a query was started. Defaults to the caller's task and thread."""
+
+    job_id: int
+    fence_token: int
+    branch: Branch | None = field(default_factory=_branch.get)
+    thread_id: int = field(default_factory=threading.get_ident)
+
+    def is_in(self, job: JobContext) -> bool:
+        """Return whether that was in an attempt, and not in a task that is known to be shared."""
+        is_same = (self.job_id, self.fence_token) == (job.id, job._fence_token)
+        return is_same and not (self.branch and self.branch.is_shared)
+
+    def is_fenced(self, job: JobContext) -> bool:
+        """Return whether ``fence`` applies to what was started there."""
+        return _is_fenced(job, self.branch)
+
+
+#: The origin of each program, task and executor call that was started in an attempt.
+origins: Final = WeakKeyDictionary[Any, Origin]()
+
+#: The processes that a ``ProcessPoolExecutor`` has started in an attempt.
+executor_processes: Final = WeakSet[Any]()
+
+#: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
+_fenced: Final = WeakValueDictionary[int, JobContext]()
+
+#: Those whose tasks are fenced too, which has to wait until the shared ones are known.
+_fenced_with_tasks: Final = WeakValueDictionary[int, JobContext]()
+
+
+def started_by(job: JobContext, *kinds: type) -> dict[Any, Origin]:
+    """Return the objects of these types that an attempt has started."""
+    # keyrefs() is safe while other threads add keys.
+    found = [one for key in origins.keyrefs() if isinstance(one := key(), kinds)]
+    return {one: origin for one in found if (origin := origins.get(one)) and origin.is_in(job)}
+
+
+def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
+    """A task factory that notes each task's origin."""
+    if (job := running_job(options.get("context"))) is None:
+        return asyncio.Task(coro, loop=loop, **options)
+    parent = _branch.get()
+    branch = Branch(is_shared=parent is not None and parent.is_shared)
+    # A context that the caller has passed may be in use elsewhere.
+    if options.get("context") is None:
+        options["context"] = copy_context()
+        options["context"].run(_branch.set, branch)
+    task = asyncio.Task(coro, loop=loop, **options)
+    origins[task] = Origin(job.id, job._fence_token, branch)
+    return task
+
+
+def fence(job: JobContext, *, with_tasks: bool = True) -> None:
+    """Refuse the further queries and programs of an attempt, except in its shared tasks."""
+    _fenced[id(job)] = job
+    if with_tasks:
+        _fenced_with_tasks[id(job)] = job
+
+
+def is_fenced(job: JobContext) -> bool:
+    """Return whether ``fence`` applies to the caller."""
+    return _is_fenced(job, _branch.get())
+
+
+def _is_fenced(job: JobContext, branch: Branch | None) -> bool:
+    if branch is None:
+        return id(job) in _fenced
+    return id(job) in _fenced_with_tasks and not branch.is_shared
+
+
+def check_not_fenced(job: JobContext) -> None:
+    """Raise LeaseLost if ``fence`` applies to the caller."""
+    if _fenced and is_fenced(job):
+        raise LeaseLost(
+            f"This attempt of job {job.id} has ended, so it cannot run queries or programs.",
+            job_id=job.id,
+            fence_token=job._fence_token,
+        )

@@ -1,0 +1,285 @@
+"""Track the programs that handlers start, and kill those that an attempt alone holds.
+
+A program is the attempt's own if the thread that started it waits for its exit, or if no other job
+can reach it (sharing.py).
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import wraps
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from subprocess import Popen
+from time import sleep
+from typing import Any, Final
+from weakref import WeakSet, finalize
+
+from ....definitions.attempts.context import JobContext, running_job
+from ....definitions.attempts.shutdowns import exit_code_readers
+from ....definitions.attempts.timeouts import uninterruptible
+from ....exceptions import JobTimeout, LeaseLost
+from ...process_changes import once, patch
+from ...watchdog import frames_of_thread, local_of
+from ..outcomes.reporting import log_aside
+from ..stacks import is_inside
+from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
+from .sharing import find_shared
+
+_WAITS: Final = (Popen.wait.__code__, Popen.communicate.__code__, BaseProcess.join.__code__)
+_SUBMIT: Final = ProcessPoolExecutor.submit.__code__
+
+#: In the command lines of the processes that multiprocessing starts once, for all of its users.
+_HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
+
+#: Keeps the running programs of a context alive, by its ``id()``, though the handler drops them.
+_kept: Final[dict[int, list[Popen[Any]]]] = {}
+
+#: The programs that this process has signaled. Their exit codes are no sign of a shutdown.
+_signaled: Final[WeakSet[Any]] = WeakSet()
+
+
+def kill_programs(job: JobContext) -> None:
+    """Kill an attempt's own programs, which wakes a handler that reads from one."""
+    kill_awaited_programs(job)
+    if programs := [one for one, origin in _running(job).items() if not _is_pooled(one, origin)]:
+        shared = find_shared(job)
+        _kill(job, [one for one in programs if not _is_shared(one, shared)])
+
+
+def kill_awaited_programs(job: JobContext) -> None:
+    """Kill only the programs whose exit an attempt waits for, which needs no search."""
+    _kill(job, _awaited(job))
+
+
+def awaited_programs_killed(job: JobContext) -> AbstractContextManager[None]:
+    """Suspend those programs, and kill them after the block."""
+    return _killed(job, _awaited(job))
+
+
+@contextmanager
+def waits_ended(job: JobContext) -> Iterator[None]:
+    """If an attempt waits for a program, suspend that, and kill its own ones after the block.
+
+    The handler can't see an exception until then.
+    """
+    with _killed(job, awaited := _awaited(job)):
+        yield
+    if awaited:
+        kill_programs(job)
+
+
+def _running(job: JobContext) -> dict[Any, Origin]:
+    started = started_by(job, Popen, BaseProcess)
+    return {one: origin for one, origin in started.items() if _pid_of(one)}
+
+
+def _pid_of(program: Any) -> int | None:
+    """Return None once the program's exit is known, because its id may be reused."""
+    # It may not have started yet, or be closed.
+    with suppress(AttributeError, ValueError):
+        code = program.returncode if isinstance(program, Popen) else program.exitcode
+        return program.pid if code is None else None
+    return None
+
+
+def _awaited(job: JobContext) -> list[Any]:
+    return [one for one, origin in _running(job).items() if _waits_for(origin.thread_id, one)]
+
+
+def _waits_for(thread_id: int, program: object) -> bool:
+    return any(
+        frame.f_code in _WAITS and local_of(frame, "self") is program
+        for frame in frames_of_thread(thread_id)
+    )
+
+
+def _is_pooled(program: object, origin: Origin) -> bool:
+    # A multiprocessing.Pool would replace its workers, and then deadlock in terminate(). And an
+    # executor, which may be shared, refers to a process only after it has started it.
+    return isinstance(program, BaseProcess) and (
+        "PoolWorker" in program.name or is_inside(origin.thread_id, _SUBMIT)
+    )
+
+
+def _is_shared(program: object, shared: Mapping[int, Any]) -> bool:
+    pipes = (program.stdin, program.stdout) if isinstance(program, Popen) else ()
+    return any(id(one) in shared for one in (program, *pipes))
+
+
+def _kill(job: JobContext, programs: list[Any]) -> None:
+    with _killed(job, programs):
+        pass
+
+
+@contextmanager
+def _killed(job: JobContext, programs: list[Any]) -> Iterator[None]:
+    """Suspend programs and their descendants, and kill them after the block."""
+    pids, names = list(filter(None, map(_pid_of, programs))), []
+    # A suspended process starts no more children. The loop also visits those that it appends.
+    for pid in pids:
+        _signal(pid, signal.SIGSTOP)
+        _wait_until_suspended(pid)
+        pids.extend(_children_of(pid))
+        # Not its arguments, which may be secret.
+        names.append(f"{pid} {_read(pid, 'comm').decode(errors='replace')}".strip())
+    try:
+        yield
+    finally:
+        for pid in pids:
+            _signal(pid, signal.SIGKILL)
+        # Several threads may be killing the same programs. One of them logs it.
+        if [one for one in programs if origins.pop(one, None)] and names:
+            message = "killed the programs of an interrupted job: id=%s name=%s programs=%s"
+            log_aside(logging.WARNING, message, job.id, job.name, names)
+
+
+def _wait_until_suspended(pid: int) -> None:
+    """Let a process finish a fork that it has begun, so that the child is listed."""
+    for _ in range(100):
+        if _state_of(pid) not in {b"R", b"D"}:
+            return
+        sleep(0.005)
+
+
+def _signal(pid: int, number: int) -> None:
+    with suppress(OSError):
+        os.kill(-pid if os.getpgid(pid) == pid else pid, number)
+
+
+def _read(pid: int, name: str) -> bytes:
+    """Return a file of a process. It is empty if the process is gone, or this isn't Linux."""
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/{name}").read_bytes()
+    return b""
+
+
+def _state_of(pid: int) -> bytes:
+    return _read(pid, "stat").rpartition(b") ")[2][:1]
+
+
+def _children_of(pid: int) -> Iterator[int]:
+    with suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            yield from map(int, _read(pid, f"task/{thread.name}/children").split())
+
+
+def has_programs_in_group(shared: Mapping[int, Any]) -> bool:
+    """Return whether the group that this process leads may have others than shared programs."""
+    known = [*shared.values(), *(key() for key in origins.keyrefs())]
+    programs = [one for one in known if isinstance(one, (Popen, BaseProcess))]
+    spared = [pid for one in programs if _is_shared(one, shared) and (pid := _pid_of(one))]
+    for pid in spared:
+        spared.extend(_children_of(pid))
+    for pid in {int(path.name) for path in Path("/proc").glob("[0-9]*")}.difference(spared):
+        with suppress(OSError):
+            is_member = os.getpgid(pid) == os.getpid() != pid
+            if is_member and _state_of(pid) != b"Z" and not _is_helper(pid):
+                return True
+    return sys.platform != "linux"
+
+
+def _is_helper(pid: int) -> bool:
+    # The children of a fork server have its command line.
+    is_child = pid in _children_of(os.getpid())
+    return is_child and any(text in _read(pid, "cmdline") for text in _HELPERS)
+
+
+@once
+def track_programs() -> None:
+    """Note the attempt of each program that starts from now on. Python has no hook for that."""
+    if os.name == "posix":
+        for kind, name in ((Popen, "__init__"), (BaseProcess, "start")):
+            patch(kind, name, _tracked(getattr(kind, name)))
+        patch(Popen, "kill", _with_descendants(Popen.kill))
+        for kind, name in ((Popen, "send_signal"), (BaseProcess, "terminate")):
+            patch(kind, name, _noting_signal(getattr(kind, name)))
+        exit_code_readers.add(_exit_codes)
+
+
+def _noting_signal(send: Callable[..., None]) -> Callable[..., None]:
+    @wraps(send)
+    def note(program: Any, *args: Any, **kwargs: Any) -> None:
+        send(program, *args, **kwargs)
+        # Afterward, because Popen first checks whether the program has already exited.
+        if getattr(program, "returncode", None) is None:
+            _signaled.add(program)
+
+    return note
+
+
+def _exit_codes(job: JobContext) -> Iterator[int]:
+    for program in started_by(job, Popen, BaseProcess):
+        # It may be closed.
+        with suppress(AttributeError, ValueError):
+            code = program.returncode if isinstance(program, Popen) else program.exitcode
+            if code and program not in _signaled:
+                yield code
+
+
+def _tracked(start: Callable[..., None]) -> Callable[..., None]:
+    @wraps(start)
+    @uninterruptible
+    def tracked(program: Any, *args: Any, **kwargs: Any) -> None:
+        if (job := running_job()) is None:
+            return start(program, *args, **kwargs)
+        check_not_fenced(job)
+        start(program, *args, **kwargs)
+        origins[program] = origin = Origin(job.id, job._fence_token)
+        if isinstance(program, Popen):
+            _keep(job, program)
+        elif is_inside(origin.thread_id, _SUBMIT):
+            executor_processes.add(program)
+        try:
+            # The cleanup may have run meanwhile, and missed the program.
+            check_not_fenced(job)
+        except LeaseLost:
+            _kill(job, [program])
+            raise
+        return None
+
+    return tracked
+
+
+def _keep(job: JobContext, program: Popen[Any]) -> None:
+    if id(job) not in _kept:
+        # With a method of _kept as the callback, all programs would count as shared.
+        finalize(job, _forget, id(job))
+    programs = _kept.setdefault(id(job), [])
+    for ended in filter(_has_exited, programs.copy()):
+        # Another thread of the handler may be here too.
+        with suppress(ValueError):
+            programs.remove(ended)
+    programs.append(program)
+
+
+def _forget(key: int) -> None:
+    _kept.pop(key, None)
+
+
+def _has_exited(program: Popen[Any]) -> bool:
+    # poll() would take the exit status from asyncio. macOS has no waitid() before Python 3.13.
+    if program.returncode is not None or not hasattr(os, "waitid"):
+        return program.returncode is not None
+    try:
+        return bool(os.waitid(os.P_PID, program.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+    except ChildProcessError:
+        return True
+
+
+def _with_descendants(kill: Callable[..., None]) -> Callable[..., None]:
+    """Keep an interrupted ``subprocess.run()`` from orphaning the children of its program."""
+
+    @wraps(kill)
+    def kill_all(program: Popen[Any]) -> None:
+        if (job := running_job()) and isinstance(sys.exception(), JobTimeout | SystemExit):
+            _kill(job, [program])
+        kill(program)
+
+    return kill_all

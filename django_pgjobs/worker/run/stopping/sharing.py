@@ -1,0 +1,169 @@
+"""Find the programs, asyncio tasks, futures and threads that other jobs can use.
+
+The job that starts one need not be its only user: a module's executor or connection pool starts
+them on first use. But another job can only use what it can reach. So this follows references as
+the garbage collector does, from the modules and the middleware, and never into a handler's frames.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import io
+import sys
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import Future, ProcessPoolExecutor
+from contextvars import Context
+from multiprocessing.process import BaseProcess
+from subprocess import Popen
+from types import FrameType, ModuleType
+from typing import Any, Final
+from weakref import WeakValueDictionary
+
+from ....definitions.attempts.context import JobContext
+from ....definitions.attempts.timeouts import monotonic
+from ...watchdog import reading_frames
+
+#: The middleware in use, which serves all jobs although no module of the project refers to it.
+middleware_in_use: Final[dict[object, object]] = {}
+
+#: These packages list everything that is running, whichever job it belongs to.
+_BOOKKEEPERS: Final = (
+    "anyio.",
+    "asyncio.",
+    "concurrent.futures.",
+    "django_pgjobs.worker.",
+    "multiprocessing.",
+    "subprocess.",
+    "threading.",
+)
+
+#: These lead to the variables and pending calls of single attempts.
+_OPAQUE: Final = (FrameType, Context, JobContext, asyncio.AbstractEventLoop)
+_OPAQUE_NAMES: Final = (
+    "asgiref.current_thread_executor.",
+    "concurrent.futures.process._WorkItem",
+    "concurrent.futures.thread._WorkItem",
+    "django_pgjobs.worker.",
+)
+
+_PIPES: Final = (io.FileIO, io.BufferedReader, io.BufferedWriter, io.TextIOWrapper)
+_PROGRAMS: Final = (Popen, BaseProcess, ProcessPoolExecutor)
+_RESOURCES: Final = (*_PROGRAMS, asyncio.Task, Future, threading.Thread, *_PIPES)
+_NOTABLE: Final = (*_RESOURCES, asyncio.Future, asyncio.Queue)
+
+#: How many objects to expand in one call, during which no other thread runs.
+_BATCH: Final = 1000
+
+
+class _Search:
+    """One pass over the objects that all jobs can reach."""
+
+    def __init__(self) -> None:
+        # Holding an object keeps its id from being reused.
+        self._seen: dict[int, object] = {}
+
+    def run(self) -> Iterator[object]:
+        modules = sys.modules.copy()
+        for name, module in modules.items():
+            if f"{name}.".startswith(_BOOKKEEPERS) and type(module) is ModuleType:
+                self._seen[id(vars(module))] = module
+        yield from self._follow([modules, middleware_in_use])
+        # A thread may serve other jobs with what it holds. That says nothing about the thread.
+        for found in self._follow(one for one in threading.enumerate() if _may_serve_jobs(one)):
+            if not isinstance(found, threading.Thread):
+                yield found
+
+    def _follow(self, roots: Iterable[object]) -> Iterator[object]:
+        seen, is_plain = self._seen, dict[int, bool]()
+        pending: list[object] = [list(roots)]
+        while batch := pending[-_BATCH:]:
+            del pending[-_BATCH:]
+            for one in filter(gc.is_tracked, gc.get_referents(*batch)):
+                if (key := id(one)) in seen:
+                    continue
+                seen[key] = one
+                # By type, because isinstance() would evaluate a lazy object.
+                if id(kind := type(one)) not in is_plain:
+                    is_plain[id(kind)] = not (_is_opaque(kind) or issubclass(kind, _NOTABLE))
+                if is_plain[id(kind)]:
+                    pending.append(one)
+                elif not _is_opaque(kind) and not _runs_handler(one):
+                    pending.extend(_parts_to_follow(one))
+                    if isinstance(one, _RESOURCES):
+                        yield one
+
+
+def _is_opaque(kind: type) -> bool:
+    name = f"{getattr(kind, '__module__', '')}.{kind.__name__}"
+    return issubclass(kind, _OPAQUE) or name.startswith(_OPAQUE_NAMES)
+
+
+def _runs_handler(one: object) -> bool:
+    """Return whether this is the task of a handler or a step, which is never shared."""
+    with reading_frames():
+        frame = isinstance(one, asyncio.Task) and getattr(one.get_coro(), "cr_frame", None)
+    name = f"{frame.f_globals.get('__name__')}.{frame.f_code.co_qualname}" if frame else ""
+    return name.startswith(("django_pgjobs.", "asgiref.sync.AsyncToSync."))
+
+
+def _parts_to_follow(one: Any) -> list[object]:
+    if isinstance(one, asyncio.Task) and not one.done():
+        # Not its callbacks, which lead to the tasks that wait for it.
+        return [one.get_coro()]
+    if isinstance(one, asyncio.Queue):
+        # A task that waits for the items of a shared queue works for all jobs.
+        return [one, *getattr(one, "_getters", ())]
+    # One that waits for a shared lock or connection doesn't.
+    return [] if type(one) is asyncio.Future and not one.done() else [one]
+
+
+def _may_serve_jobs(thread: threading.Thread) -> bool:
+    manages_executor = type(thread).__module__ == "concurrent.futures.process"
+    return not (manages_executor or thread.name.startswith(("pgjobs-", "asyncio-waitpid-")))
+
+
+class _Searches:
+    """Lets attempts that end together use the same search, so each waits for two at most."""
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._searcher: int | None = None
+        self._began_at = float("-inf")
+        self._found: Mapping[int, Any] = {}
+
+    def find(self) -> Mapping[int, Any]:
+        """Return the result of a search that begins after this call."""
+        asked_at, caller = monotonic(), threading.get_ident()
+        try:
+            with self._changed:
+                self._changed.wait_for(lambda: self._began_at > asked_at or not self._searcher)
+                if self._began_at > asked_at:
+                    return self._found
+                self._searcher = caller
+            began_at = monotonic()
+            self._found = WeakValueDictionary({id(one): one for one in _Search().run()})
+            self._began_at = began_at
+            return self._found
+        finally:
+            with self._changed:
+                if self._searcher == caller:
+                    self._searcher = None
+                    self._changed.notify_all()
+
+
+_searches: Final = _Searches()
+
+#: The contexts of the attempts that end with their process, by their ``id()``.
+_last: Final = WeakValueDictionary[int, JobContext]()
+
+
+def find_shared(job: JobContext) -> Mapping[int, Any]:
+    """Return what must outlast an attempt, by ``id()``. Takes longer the larger the process."""
+    return {} if id(job) in _last else _searches.find()
+
+
+def share_nothing(job: JobContext) -> None:
+    """Note that no job follows this one. The process might exit before a search has ended."""
+    _last[id(job)] = job

@@ -1,0 +1,26 @@
+"""A module that has moved is still importable by its released path."""
+
+from __future__ import annotations
+
+import pickle
+from importlib import import_module
+
+import pytest
+
+from django_pgjobs import EnqueuedJob
+from django_pgjobs.adapters.moved_modules import MOVED
+
+
+@pytest.mark.parametrize("old", MOVED)
+def test_the_old_path_leads_to_the_same_module(old):
+    if "celery" in old:
+        pytest.importorskip("celery")
+
+    module = import_module(old)
+
+    assert module is import_module(MOVED[old])
+    assert module.__spec__.name == MOVED[old]
+
+
+def test_a_pickle_of_the_last_release_finds_its_class():
+    assert pickle.loads(b"cdjango_pgjobs.producer.enqueued\nEnqueuedJob\n.") is EnqueuedJob  # noqa: S301

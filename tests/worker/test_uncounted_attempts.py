@@ -1,0 +1,101 @@
+"""An outage of its own database costs a job no attempt, but no job is excused forever."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from django.db import OperationalError, connection, connections, transaction
+
+from django_pgjobs import JobContext, Snooze
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.models import ActiveJob, JobAttempt
+from django_pgjobs.worker.attempts import AttemptsInFlight
+from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from tests.worker.running import run_attempt
+from tests.worker.test_connection_health import query
+from tests.worker.test_finisher import claim, write
+
+
+@pytest.fixture
+def run(connect, declare):
+    """Return a function that runs a handler's job to its end, and lists its failed outcomes."""
+    session = connect()
+
+    def run(handler, **options):
+        declare(name="tests.excused", **{"max_attempts": 2, **options})(handler).enqueue()
+        with ThreadPoolExecutor(1) as thread:
+            for _ in range(20):
+                if ActiveJob.objects.update(status="pending"):
+                    attempt = claim(session)
+                    outcome = thread.submit(
+                        run_attempt, attempt, registry, DeadlineWatch()
+                    ).result()
+                    write(AttemptsInFlight({"threads": Load(1)}), [(attempt, outcome)])
+        return list(JobAttempt.objects.order_by("claim").values_list("outcome", flat=True))
+
+    return run
+
+
+def lose_connection():
+    query("SELECT pg_terminate_backend(pg_backend_pid())")
+
+
+def write_to_standby():
+    with transaction.atomic():
+        query("SET TRANSACTION READ ONLY; DELETE FROM auth_group")
+
+
+def wrap_the_error():
+    try:
+        lose_connection()
+    except OperationalError as error:
+        raise RuntimeError("The report failed.") from error
+
+
+def lose_another_database():
+    other = connections.create_connection("default")
+    other.settings_dict = {**other.settings_dict, "NAME": "no_such_database"}
+    other.ensure_connection()
+
+
+def time_out():
+    query("SET statement_timeout = 1; SELECT pg_sleep(10)")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("handler", [lose_connection, write_to_standby, wrap_the_error])
+def test_a_job_is_excused_five_times(run, handler):
+    assert run(handler) == ["released"] * 5 + ["failed"] * 2
+
+
+@pytest.mark.parametrize("handler", [lose_another_database, time_out])
+def test_other_database_errors_count(run, handler):
+    assert run(handler) == ["failed"] * 2
+
+
+@pytest.mark.parametrize("options", [{"max_attempts": 1}, {"discard_on": OperationalError}])
+def test_a_job_that_must_not_run_again_is_not_excused(run, options):
+    assert run(lose_connection, **options) == ["failed"]
+
+
+def test_a_snooze_restores_the_excuses(run):
+    def handler(context: JobContext):
+        if context.claims == 6:
+            raise Snooze(timedelta(0))
+        if context.claims < 8:
+            lose_connection()
+
+    assert run(handler) == ["released"] * 5 + ["snoozed", "released"]
+
+
+def test_a_checkpoint_is_saved_on_a_new_connection(run):
+    def handler(context: JobContext):
+        connection.ensure_connection()
+        connection.connection.execute("SET default_transaction_read_only = on")
+        context.save_cursor(7)
+        assert context.cursor == 7
+
+    assert run(handler, max_attempts=1) == []
