@@ -15,7 +15,6 @@ MOVED: Final = {
     f"django_pgjobs.{old}": f"django_pgjobs.{new}"
     for old, new in {
         "celery_worker": "celery.worker",
-        "celery_worker.bootstep": "celery.worker.bootstep",
         "compat": "adapters.compat",
         "gate_names": "schema.gate_names",
         "job_columns": "schema.job_columns",
@@ -34,10 +33,15 @@ class MovedModules(MetaPathFinder, Loader):
     """An import hook that answers an old path with the module at its new one."""
 
     def find_spec(self, fullname: str, path: object, target: object = None) -> ModuleSpec | None:
-        return ModuleSpec(fullname, self) if fullname in MOVED else None
+        return ModuleSpec(fullname, self) if _new_path(fullname) else None
 
     def exec_module(self, module: ModuleType) -> None:
-        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+        sys.modules[module.__name__] = import_module(str(_new_path(module.__name__)))
+
+
+def _new_path(path: str) -> str | None:
+    package, _, module = path.rpartition(".")
+    return f"{MOVED[package]}.{module}" if package in MOVED else MOVED.get(path)
 
 
 def install() -> None:

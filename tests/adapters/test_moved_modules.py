@@ -9,6 +9,7 @@ import pytest
 
 from django_pgjobs import EnqueuedJob
 from django_pgjobs.adapters.moved_modules import MOVED
+from django_pgjobs.store.sql import plans
 
 
 @pytest.mark.parametrize("old", MOVED)
@@ -20,6 +21,10 @@ def test_the_old_path_leads_to_the_same_module(old):
 
     assert module is import_module(MOVED[old])
     assert module.__spec__.name == MOVED[old]
+
+
+def test_the_modules_of_a_package_move_with_it():
+    assert import_module("django_pgjobs.sql.plans") is plans
 
 
 def test_a_pickle_of_the_last_release_finds_its_class():
