@@ -39,6 +39,7 @@ from .definitions.registry import registry
 from .exceptions import OperationError
 from .observability.database.schema import explain_unusable
 from .sentry import empty_scope
+from .store.outages import outages_as_operational
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
 from .worker.options import WorkerOptions
@@ -213,7 +214,8 @@ class EmbeddedWorker:
 
         for settings in self.options.served:
             # If the database is down, the worker and maintenance wait for it themselves.
-            with suppress(OperationalError), closing(connections[alias := settings.database]):
+            alias = settings.database
+            with suppress(OperationalError), outages_as_operational(), closing(connections[alias]):
                 if problem := explain_unusable(alias) or explain_required_grants(alias):
                     logger.error("the embedded worker cannot run jobs. %s", problem)
                     return

@@ -101,6 +101,22 @@ def bounded(
     except StopIteration as end:
         answer: Answer = end.value
         return answer
+    except psycopg.Error as error:
+        note_if_broken(connection, error)
+        raise
+
+
+def note_if_broken(connection: psycopg.Connection[Any], error: psycopg.Error) -> None:
+    """Tell ``has_ended_connection`` about an error that the connection has just raised."""
+    if connection.broken:
+        vars(error)["pgjobs_is_fatal"] = True
+
+
+def has_ended_connection(error: psycopg.Error) -> bool:
+    """Return whether the server or a pooler closed the connection with this error."""
+    # Poolers may send only the severity that PostgreSQL translates.
+    severity = error.diag.severity_nonlocalized or error.diag.severity
+    return severity in {"FATAL", "PANIC"} or "pgjobs_is_fatal" in vars(error)
 
 
 def run_pipeline(

@@ -25,6 +25,7 @@ from ..exceptions import (
 from ..outcomes import Retry
 from ..parsing import Duration, convert_durations, parse_duration, short_repr
 from ..store.failures import MISSING_SCHEMA
+from ..store.outages import is_unavailable
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -166,7 +167,7 @@ def may_succeed(
             may_succeed(leaf, retry_on=retry_on, discard_on=discard_on)
             for leaf in error.exceptions
         )
-    if _sqlstate(error) in _RETRIED_SQLSTATES:
+    if _sqlstate(error) in _RETRIED_SQLSTATES or is_unavailable(error):
         return True
     of_pydantic = (kind for kind in type(error).__mro__ if _path(kind) in _DISCARDED_OF_PYDANTIC)
     return _nearest(type(error), RETRIED, (*DISCARDED, *of_pydantic)) is not False

@@ -21,6 +21,7 @@ from ..observability.database.schema import (
     explain_unusable,
     first_line,
 )
+from ..store.outages import outages_as_operational
 from ..worker.role_checks import explain_required_grants
 from ..worker.startup_checks import explain_shortage as explain_shortage  # noqa: PLC0414
 
@@ -114,8 +115,10 @@ def _find_problem(alias: str, is_stopped: Callable[[], bool], *, is_worker: bool
 
     def find() -> None:
         try:
-            problem = explain_unusable(alias)
-            answer.set_result(problem or (explain_required_grants(alias) if is_worker else None))
+            with outages_as_operational():
+                problem = explain_unusable(alias)
+                problem = problem or (explain_required_grants(alias) if is_worker else None)
+            answer.set_result(problem)
         except Exception as error:
             answer.set_exception(error)
         finally:

@@ -5,6 +5,8 @@ The classification takes psycopg's errors and Django's wrappers of them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from traceback import walk_tb
 from typing import Final
 
@@ -12,6 +14,8 @@ import psycopg
 from django import db
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.utils import DatabaseErrorWrapper
+
+from ..adapters.psycopg import has_ended_connection
 
 #: Seconds for which the record of finished work waits for the database.
 LONGEST_OUTAGE: Final = 600.0
@@ -27,6 +31,9 @@ _UNAVAILABLE: Final = (
     "57P",  # the server is shutting down or starting, or has ended the session
     "58",  # the server's storage failed
 )
+
+#: These timeouts end the session, but because its own transaction was idle or took too long.
+_OVERSTAYED: Final = ("25P03", "25P04")
 
 #: A standby refuses some statements with a SQLSTATE that usually means a permanent error. Messages
 #: are translated, so these are told apart by the function of the server that raises them.
@@ -65,6 +72,7 @@ def is_unavailable(error: BaseException) -> bool:
         return isinstance(error, psycopg.OperationalError | psycopg.InterfaceError)
     return (
         error.sqlstate.startswith(_UNAVAILABLE)
+        or (has_ended_connection(error) and error.sqlstate not in _OVERSTAYED)
         or (error.sqlstate, error.diag.source_function) in _REFUSED_BY_STANDBY
         # Servers that are derived from PostgreSQL have other functions.
         or (error.sqlstate == "0A000" and "during recovery" in str(error))
@@ -73,7 +81,21 @@ def is_unavailable(error: BaseException) -> bool:
 
 def is_transient(error: BaseException) -> bool:
     """Return whether one of our statements may succeed later: after an outage or a conflict."""
-    return is_unavailable(error) or isinstance(_unwrapped(error), _TRANSIENT)
+    cause = _unwrapped(error)
+    is_overstayed = getattr(cause, "sqlstate", None) in _OVERSTAYED
+    return is_unavailable(error) or is_overstayed or isinstance(cause, _TRANSIENT)
+
+
+@contextmanager
+def outages_as_operational() -> Iterator[None]:
+    """Raise every outage as an ``OperationalError``, of Django or of psycopg like the original."""
+    try:
+        yield
+    except (db.Error, psycopg.Error) as error:
+        kind = db.OperationalError if isinstance(error, db.Error) else psycopg.OperationalError
+        if isinstance(error, kind) or not is_unavailable(error):
+            raise
+        raise kind(*error.args) from error
 
 
 def connection_of(error: BaseException) -> BaseDatabaseWrapper | None:

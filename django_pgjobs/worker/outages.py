@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from random import Random
 from time import monotonic
 from typing import Final
 
 import psycopg
+
+from ..adapters.psycopg import has_ended_connection
+from ..store.connections.sessions import Session
+from ..store.execute import Executor
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -20,6 +26,9 @@ LONGEST_PAUSE: Final = 5.0
 
 #: Longest pause before a dead process is restarted, in seconds.
 LONGEST_RESTART_PAUSE: Final = 30.0
+
+#: How often in a row a write may end a working connection before its rows are blamed.
+_STRIKES: Final = 8
 
 
 @dataclass(slots=True)
@@ -49,6 +58,39 @@ class Outage:
             logger.info("%s, but it works again: failures=%s", what, self.failures)
         self.failures = 0
         self._is_logged = False
+
+
+@dataclass(slots=True)
+class Suspicion:
+    """Tells an outage from rows that end every connection, such as one that crashes a trigger.
+
+    After a write has ended its connection, each retry first sends a ``control``: a write of no
+    rows. If that fails too, it is an outage, and the count starts over.
+    """
+
+    session: Session
+    control: Callable[[Executor], object]
+    _strikes: int = field(default=0, init=False)
+
+    @contextmanager
+    def watch(self) -> Iterator[None]:
+        """Run a write, and raise ``DataError`` once its rows are to blame."""
+        # A failure to connect keeps the count, because the rows may have crashed the server.
+        connection, strikes = self.session.connection, self._strikes
+        if strikes:
+            self._strikes = 1
+            self.control(connection)
+        self._strikes = 0
+        try:
+            yield
+        except psycopg.Error as error:
+            # The control needs no disk space.
+            if has_ended_connection(error) and not isinstance(error, psycopg.errors.DiskFull):
+                if strikes + 1 == _STRIKES:
+                    message = f"writing it keeps ending the connection: {describe(error)}"
+                    raise psycopg.DataError(message) from error
+                self._strikes = strikes + 1
+            raise
 
 
 def pause_after(

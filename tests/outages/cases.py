@@ -10,7 +10,8 @@ READ_ONLY = "read-only"
 NO_CONNECTIONS = "no-connections"
 SHUTDOWN = "shutdown"
 FULL_DISK = "full-disk"
-KINDS = (LOST, STANDBY, READ_ONLY, NO_CONNECTIONS, SHUTDOWN, FULL_DISK)
+FULL_POOL = "full-pool"
+KINDS = (LOST, STANDBY, READ_ONLY, NO_CONNECTIONS, SHUTDOWN, FULL_DISK, FULL_POOL)
 
 BEFORE, AFTER = "before", "after"
 NEW_CONNECTION, NEW_PROCESS = "new connection", "new process"

@@ -9,6 +9,7 @@ read-only        The server rejects it.                    New transactions are 
 no-connections   Its connection is reset.                  New ones get 53300.
 shutdown         All connections end with 57P01.           New ones get 57P03.
 full-disk        It gets 53100, as a PANIC for a COMMIT.   Writes get 53100.
+full-pool        It gets FATAL XX000, and a disconnect.    So does each one outside a transaction.
 ===============  ========================================  =====================================
 
 After a commit, a server can only fail by losing the connection. So the response is dropped, the
@@ -46,6 +47,9 @@ _CRASHES = {
         "PANIC", "53100", "could not write to file: No space left on device"
     ),
 }
+
+#: As Supavisor does, which accepts connections even while it has no server for them.
+_NO_SERVER = last_words("FATAL", "XX000", "unable to check out a connection from the pool")
 
 #: The server raises the error itself, so that it also aborts the open transaction.
 _NO_SPACE = query(
@@ -148,6 +152,9 @@ class Injector(Proxy):
             is_full = self._outage == cases.FULL_DISK and request.writes
             if not is_full and self._outage != cases.READ_ONLY:
                 self._disconnect(link)
+        if self._outage == cases.FULL_POOL and not link.in_transaction:
+            self._record(statement, has_failed=True)
+            self._disconnect(link)
         if link.client.is_closing():
             raise EOFError
         await self._set_read_only(link)
@@ -189,9 +196,10 @@ class Injector(Proxy):
         return True
 
     def _disconnect(self, link, *, spares=False):
+        error = _NO_SERVER if self._outage == cases.FULL_POOL else _CRASHES.get(self._outage)
         for one in self._links if self._outage in _CRASHES else [link]:
             if not (spares and one is link):
-                one.close(_CRASHES.get(self._outage))
+                one.close(error)
 
     async def _set_read_only(self, link):
         """Change the session's default, as reloading the server's configuration does."""

@@ -23,7 +23,7 @@ def play(options):
 def test_the_failure_of_a_once_only_job_outlasts_each_kind_of_outage():
     output = play("--part once --statement end_attempts --when before")
 
-    assert "6 clean, 0 broken, 0 never fired" in output
+    assert "7 clean, 0 broken, 0 never fired" in output
 
 
 @pytest.mark.thorough

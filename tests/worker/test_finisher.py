@@ -40,10 +40,9 @@ def lost():
     signals.lease_lost.disconnect(note)
 
 
-def write(in_flight, ended):
-    """Write outcomes, all in one batch."""
-    finisher = Finisher(
-        session=Session("default", "pgjobs test"),
+def new_finisher(in_flight, session):
+    return Finisher(
+        session=session,
         worker_id=WORKER,
         in_flight=in_flight,
         backoff_base=timedelta(seconds=1),
@@ -53,6 +52,11 @@ def write(in_flight, ended):
         measurements=Measurements(),
         unblocker=Unblocker(lambda queue: 0, listen=False),
     )
+
+
+def write(in_flight, ended):
+    """Write outcomes, all in one batch."""
+    finisher = new_finisher(in_flight, Session("default", "pgjobs test"))
     for attempt, outcome in ended:
         finisher.submit(attempt, outcome)
     finisher.start()

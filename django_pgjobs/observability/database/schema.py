@@ -12,7 +12,7 @@ from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...migrations._sql import created_names
 from ...store.migrations import ThreadSafeLoader
-from ...store.outages import is_unavailable
+from ...store.outages import is_unavailable, outages_as_operational
 from ...store.shards.ids import read_shard_number
 
 _APP = "django_pgjobs"
@@ -68,6 +68,7 @@ def explain_missing(alias: str, missing: list[str]) -> str:
     )
 
 
+@outages_as_operational()
 def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
     """Return the names of our migrations that have not been applied, in order.
 

@@ -13,10 +13,13 @@ from typing import Any, Final
 import psycopg
 from psycopg.pq import TransactionStatus
 
+from ..outages import outages_as_operational
+
 #: Follows the job's comment in a handler's queries, for a force stop from a direct connection.
 PGPOOL_COMMENT: Final = "/* pgpool */"
 
 
+@outages_as_operational()
 def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
     """Return whether a connection leads through Pgpool-II. If not, the server logs an error."""
     try:
@@ -26,6 +29,7 @@ def is_pgpool(connection: psycopg.Connection[Any]) -> bool:
     return True
 
 
+@outages_as_operational()
 def may_be_proxied(connection: psycopg.Connection[Any]) -> bool:
     """Return whether the server sees other ports than the client. This causes no error."""
     with socket.socket(fileno=socket.dup(connection.fileno())) as link:

@@ -21,6 +21,7 @@ import psycopg
 
 from ...conf import get_settings, get_shards
 from ..execute import Executor, fetch_value
+from ..outages import outages_as_operational
 from .bounded import BoundedConnection
 
 logger = logging.getLogger("django_pgjobs")
@@ -91,7 +92,7 @@ def has_own_session(connection: BoundedConnection, alias: str, open_another: _Op
     if not _is_declared(alias):
         return False
     try:
-        with closing(open_another()) as other:
+        with outages_as_operational(), closing(open_another()) as other:
             return not _share_sessions(connection, other)
     except psycopg.OperationalError:
         if connection.closed:
@@ -121,7 +122,8 @@ def find_reset_session(
 ) -> BoundedConnection | None:
     """Return a new connection to a session that its pooler resets on disconnect, or None."""
     try:
-        return _search(observer, open_another)
+        with outages_as_operational():
+            return _search(observer, open_another)
     except psycopg.OperationalError:
         if observer.closed:
             raise

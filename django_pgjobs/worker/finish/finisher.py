@@ -40,7 +40,7 @@ from ...store.gates.dependencies import gates_of
 from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
-from ..outages import describe
+from ..outages import Suspicion, describe
 from ..run.outcomes.reporting import is_expected
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
@@ -110,6 +110,7 @@ class Finisher(ServiceThread):
         self._tally = tally
         self._measurements = measurements
         self._unblocker = unblocker
+        self._suspicion = Suspicion(session, lambda on: complete_jobs(on, [], worker_id=worker_id))
         self.reports = ReportThread()
         # None marks the end: see stop(). An empty tuple only wakes the thread.
         self._submitted: SimpleQueue[Ended | tuple[()] | None] = SimpleQueue()
@@ -189,7 +190,8 @@ class Finisher(ServiceThread):
         """Write the first batch. If the server rejects it, replace it with smaller batches."""
         batch = self._batches[0]
         try:
-            self._write(batch)
+            with self._suspicion.watch():
+                self._write(batch)
         except errors.LockNotAvailable:
             unlocked = self._set_locked_aside(batch)
             if len(unlocked) == len(batch):

@@ -23,6 +23,7 @@ from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
 from ...store.outages import is_transient
 from ...store.output import NewPiece, append_output, discard_output, resume_output
+from ..outages import Suspicion, describe
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -76,6 +77,7 @@ class OutputWriter:
         self._session = session
         self._worker_id = worker_id
         self._wake = wake
+        self._suspicion = Suspicion(session, lambda on: append_output(on, [], worker_id=worker_id))
         # Handlers take no lock here: a timeout could interrupt one that holds it.
         self._queued: deque[tuple[Output, Section, str]] = deque()
         self._waiting: deque[threading.Lock] = deque()
@@ -117,7 +119,7 @@ class OutputWriter:
             output, section, text = self._queued.popleft()
             self._taken[output].append((section, text))
         try:
-            with self._session.lock:
+            with self._session.lock, self._suspicion.watch():
                 self._open_streams()
                 self._append()
         except psycopg.Error as error:
@@ -176,6 +178,4 @@ class OutputWriter:
             self._streams.setdefault(output, _Stream()).is_rejected = True
         ids = sorted(output.key[0] for output in self._taken)
         # The error's details may quote the text.
-        logger.error(
-            "The database rejected the output of jobs %s: %s", ids, error.diag.message_primary
-        )
+        logger.error("The database rejected the output of jobs %s: %s", ids, describe(error))
