@@ -1,12 +1,15 @@
-"""Database router, for projects whose jobs are not in the default database."""
+"""Database router, for projects with a read replica or a separate database for jobs."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
+from django.db import router
 from django.db.models import Model
 
 from .conf import get_settings, get_shards
+from .definitions.attempts.context import running_job
 
 _APP_LABEL = "django_pgjobs"
 
@@ -15,12 +18,18 @@ class PgJobsRouter:
     """Routes the django-pgjobs models to ``PGJOBS["DATABASE"]``.
 
     Put it first in ``DATABASE_ROUTERS``, before any router that sends reads to a replica. It
-    leaves the models of other apps to the next router.
+    leaves the models of other apps to the next router, except that with ``READ_FROM_PRIMARY`` a
+    running job reads them from the database that they are written to.
     """
 
     def db_for_read(self, model: type[Model], **hints: Any) -> str | None:
         """Read from the primary, because a replica may be stale."""
-        return self.db_for_write(model, **hints)
+        alias = self.db_for_write(model, **hints)
+        if alias is None and running_job() and get_settings().read_from_primary:
+            # The router of a read-only model may raise an exception to refuse writes.
+            with suppress(Exception):
+                return _primary_of(model, hints)
+        return alias
 
     def db_for_write(self, model: type[Model], **hints: Any) -> str | None:
         """Return the database to write ``model`` to."""
@@ -37,3 +46,12 @@ class PgJobsRouter:
     def allow_migrate(self, db: str, app_label: str, **hints: Any) -> bool | None:
         """Return whether to create the tables of ``app_label`` on ``db``."""
         return db in get_shards() if app_label == _APP_LABEL else None
+
+
+def _primary_of(model: type[Model], hints: dict[str, Any]) -> str | None:
+    for one in router.routers:
+        if hasattr(one, "db_for_write") and (named := one.db_for_write(model, **hints)):
+            return str(named)
+    # Django falls back to the default database, which lacks the tables of a read-only one.
+    alias = router.db_for_write(model, **hints)
+    return alias if model._meta.managed and router.allow_migrate_model(alias, model) else None

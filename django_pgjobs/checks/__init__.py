@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from importlib.util import find_spec
@@ -26,6 +27,7 @@ from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
 from ..producer.guards.wrappers import is_wrapped
+from ..routers import PgJobsRouter
 from ..shards import on_shard
 from . import commands, libraries  # noqa: F401
 
@@ -68,6 +70,17 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     if any(problem.is_serious() for problem in problems):
         return problems
     return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
+
+
+@register()
+def check_replicas(**kwargs: Any) -> list[CheckMessage]:
+    """Warn if another router decides where a handler reads, despite READ_FROM_PRIMARY."""
+    first = next((one for one in router.routers if hasattr(one, "db_for_read")), None)
+    with suppress(ImproperlyConfigured):
+        if first and not isinstance(first, PgJobsRouter) and get_settings().read_from_primary:
+            message = f"PGJOBS['READ_FROM_PRIMARY'] can't overrule {type(first).__name__}."
+            return [Warning(message, hint=_ROUTER_HINT, id="pgjobs.W019")]
+    return []
 
 
 @register()

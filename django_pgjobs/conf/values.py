@@ -52,6 +52,8 @@ class PgJobsSettings:
     defaults: str | None = None
     #: Alias of the database that holds the job tables.
     database: str = "default"
+    #: Whether ``PgJobsRouter`` sends a running job's reads to the database that takes the writes.
+    read_from_primary: bool = False
     #: Additional databases with the job tables, by alias, and which jobs each one gets.
     shards: Mapping[str, Mapping[str, Any]] | None = None
     #: Dotted path of a function that returns the alias of a tenant's shard.

@@ -1,0 +1,169 @@
+"""With READ_FROM_PRIMARY, a handler sees the data that was committed with its job."""
+
+from __future__ import annotations
+
+import pytest
+from celery import Celery
+from django.contrib.auth.models import Group
+from django.db import connections, router
+
+from django_pgjobs import ChunkedJob
+from django_pgjobs.checks import check_replicas
+from django_pgjobs.testing import run_jobs
+from tests.test_routers import OURS, ReadsFromReplica
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+
+@pytest.fixture(autouse=True)
+def replica(connection, settings, monkeypatch, django_db_blocker):
+    """Add a replica that lags so far behind that it has no groups."""
+    connection.execute("CREATE SCHEMA lagging CREATE TABLE auth_group (LIKE public.auth_group)")
+    options = {"options": "-c search_path=lagging"}
+    lagging = {**connections["default"].settings_dict, "OPTIONS": options}
+    monkeypatch.setitem(connections.settings, "replica", lagging)
+    settings.DATABASE_ROUTERS = [OURS, ReadsFromReplica()]
+    settings.PGJOBS = {"READ_FROM_PRIMARY": True}
+    Group.objects.create(name="new")
+    # Django blocks aliases that a test has not requested, and none can request this one.
+    with django_db_blocker.unblock():
+        yield
+    connections["replica"].close()
+    del connections["replica"]
+    connection.execute("DROP SCHEMA lagging CASCADE")
+
+
+def count():
+    return Group.objects.count()
+
+
+async def acount():
+    return await Group.objects.acount()
+
+
+def results():
+    return [run.result for run in run_jobs()]
+
+
+@pytest.mark.parametrize(
+    ("handler", "options"), [(count, {}), (count, {"atomic": True}), (acount, {})]
+)
+def test_only_a_handler_reads_from_the_primary(declare, handler, options):
+    declare(**options)(handler).enqueue()
+
+    assert results() == [1]
+    assert count() == 0
+
+
+def test_a_chunk_reads_from_the_primary(declare):
+    seen = []
+
+    @declare(chunk=10)
+    def index(jobs: list[ChunkedJob]) -> None:
+        seen.append(count())
+
+    index.enqueue()
+    run_jobs()
+
+    assert seen == [1]
+
+
+def test_a_failure_hook_reads_from_the_primary(declare):
+    @declare(max_attempts=1, on_failure=declare(count))
+    def fail():
+        raise ValueError
+
+    fail.enqueue()
+
+    assert run_jobs(raise_errors=False)[-1].result == 1
+
+
+def test_a_celery_task_reads_from_the_primary(settings):
+    settings.PGJOBS |= {"CELERY_APP": f"{__name__}.app"}
+    result = count_in_celery.delay()
+
+    run_jobs()
+
+    assert result.get() == 1
+
+
+app = Celery("replicas", set_as_current=False, fixups=[])
+app.conf.update(
+    broker_transport="django_pgjobs.celery:Transport",
+    result_backend="django_pgjobs.celery:ResultBackend",
+)
+count_in_celery = app.task(name="replicas.count", shared=False)(count)
+
+
+def test_a_handler_can_ask_for_the_replica(declare):
+    @declare
+    def report():
+        return Group.objects.using("replica").count()
+
+    report.enqueue()
+
+    assert results() == [0]
+
+
+def test_without_the_setting_a_handler_reads_from_the_replica(declare, settings):
+    settings.PGJOBS = {"READ_FROM_PRIMARY": False}
+    declare(count).enqueue()
+
+    assert results() == [0]
+    settings.DATABASE_ROUTERS = [ReadsFromReplica()]
+    assert check_replicas() == []
+
+
+class WritesElsewhere(ReadsFromReplica):
+    def db_for_write(self, model, **hints):
+        return "other"
+
+
+class RefusesWrites(ReadsFromReplica):
+    def db_for_write(self, model, **hints):
+        raise PermissionError
+
+
+class HasNoTable(ReadsFromReplica):
+    def allow_migrate(self, db, app_label, **hints):
+        return app_label != "auth"
+
+
+@pytest.mark.parametrize(
+    ("own", "is_managed", "alias"),
+    [
+        (WritesElsewhere, True, "other"),
+        (WritesElsewhere, False, "other"),
+        (RefusesWrites, True, "replica"),
+        (HasNoTable, True, "replica"),
+        (ReadsFromReplica, False, "replica"),
+    ],
+)
+def test_a_model_is_read_where_it_is_written_if_anywhere(
+    declare, settings, own, is_managed, alias
+):
+    @declare
+    def route():
+        return router.db_for_read(Group)
+
+    route.enqueue()
+    settings.DATABASE_ROUTERS = [OURS, own()]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Group._meta, "managed", is_managed)
+
+        assert results() == [alias]
+
+
+@pytest.mark.parametrize(
+    ("routers", "ids"),
+    [
+        ([], []),
+        ([object(), OURS, ReadsFromReplica()], []),
+        ([ReadsFromReplica()], ["pgjobs.W019"]),
+        ([ReadsFromReplica(), OURS], ["pgjobs.W019"]),
+    ],
+)
+def test_a_check_warns_if_another_router_decides_first(settings, routers, ids):
+    settings.DATABASE_ROUTERS = routers
+
+    assert [message.id for message in check_replicas()] == ids
