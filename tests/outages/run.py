@@ -38,6 +38,8 @@ RETRY_WITHIN = 0.25
 OCCASIONAL = {"list_writers", "wake_idle_workers", "add_statistics", "count_minute"}
 # The comparison of schedules at startup only warns, so it isn't repeated.
 OCCASIONAL |= {"SELECT-cron_schedules"}
+# It is best effort, and skips locked rows too. Maintenance cancels an expired retry without it.
+OCCASIONAL |= {"mark_retries"}
 
 #: The last statement of a pass over the maintenance services.
 END_OF_PASS = "list_unfit_indexes"
