@@ -36,8 +36,9 @@ RETRY_WITHIN = 0.25
 
 #: A service that retries may have no reason to send these again.
 OCCASIONAL = {"list_writers", "wake_idle_workers", "add_statistics", "count_minute"}
-# The comparison of schedules at startup only warns, so it isn't repeated.
+# The checks of schedules and roles at startup only warn, so they aren't repeated.
 OCCASIONAL |= {"SELECT-cron_schedules"}
+OCCASIONAL |= {"list_process_roles", "list_unprotected_tables", "may_maintain"}
 # It is best effort, and skips locked rows too. Maintenance cancels an expired retry without it.
 OCCASIONAL |= {"mark_retries"}
 
