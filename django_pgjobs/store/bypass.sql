@@ -14,7 +14,7 @@ SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
     named.job_name,
     first.claim_order,
     first.priority,
-    coalesce(config.weight, %(default_weight)s::integer) AS weight,
+    @tenant_weight(config) AS weight,
     config.room
 FROM unnest(%(queues)s::text[], %(after_tenants)s::bigint[]) AS asked (queue, after_tenant)
 -- The arrays keep the estimated cost low enough that the plan isn't compiled.
@@ -22,7 +22,8 @@ CROSS JOIN LATERAL unnest(ARRAY(
     SELECT (tenant_id, epoch, claim_order) FROM tenants_with_jobs(asked.queue, asked.after_tenant, %(walked)s::integer)
 )) AS front (tenant_id bigint, epoch bigint, claim_order bigint)
 LEFT JOIN LATERAL (
-    SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
+    SELECT quota_weight,
+        priority_boost,
         CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
             SELECT count(*) FROM jobs_active AS job WHERE @is_running(job) AND job.tenant_id = front.tenant_id
         ) END AS room

@@ -63,10 +63,7 @@ running_epochs AS MATERIALIZED (
 entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,
         tenants.step,
-        coalesce(
-            config.quota_weight * power(2.0::float8, config.priority_boost),
-            %(default_weight)s::integer
-        )::float8 AS weight,
+        @tenant_weight(config)::float8 AS weight,
         (
             SELECT count(*)
             FROM jobs_active AS job

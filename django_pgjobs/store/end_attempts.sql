@@ -173,12 +173,7 @@ waiting AS (
             WHEN 'pending' THEN jobs_active.scheduled_at
             ELSE owned.finished_at + coalesce(
                 owned.delay,
-                random() * make_interval(
-                    secs => least(
-                        extract(epoch FROM owned.backoff_cap),
-                        extract(epoch FROM owned.backoff_base) * power(2, least(jobs_active.attempt, 30) - 1)
-                    )
-                )
+                @backoff(owned.backoff_base, owned.backoff_cap, jobs_active.attempt, 0)
             ) + CASE WHEN owned.status = 'failed' OR owned.outcome = 'snoozed' THEN random() * owned.spread ELSE interval '0' END
         END,
         losses = CASE

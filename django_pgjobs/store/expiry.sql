@@ -50,32 +50,14 @@ WITH expired AS MATERIALIZED (
     ) AS late
     LIMIT %(limit)s::integer
 ),
-finished AS (
-    DELETE FROM jobs_active
-    WHERE jobs_active.id = ANY (ARRAY(SELECT expired.id FROM expired))
-        AND jobs_active.status <> 'running'
-    RETURNING @kept_columns(jobs_active),
-        'cancelled' AS status,
-        clock_timestamp() AS finished_at,
-        (SELECT latest.error_class FROM @last_ending(jobs_active) AS latest) AS error_class,
-        concat(
-            'Expired: not retried by ' || jobs_active.expires_at::text || '.',
-            (
-                SELECT ' The last error was: ' || nullif(concat_ws(': ', latest.error_class, latest.error_message), '')
-                FROM @last_ending(jobs_active) AS latest
-            )
-        ) AS error_message,
-        @expired() AS fingerprint,
-        NULL AS result,
-        NULL AS log,
-        @EXPIRED_END AS end_reason,
-        NULL AS cause_id,
-        jobs_active.held_by AS cause_gate
-),
-buried AS (
-    @move_to_history(finished)
-    RETURNING id,
-        @after_end(true) AS batch_id
+@cancel_expired(
+    clock_timestamp(),
+    (SELECT latest.error_class FROM @last_ending(jobs_active) AS latest),
+    concat(
+        'Expired: not retried by ' || jobs_active.expires_at::text || '.',
+        (
+            SELECT ' The last error was: ' || nullif(concat_ws(': ', latest.error_class, latest.error_message), '')
+            FROM @last_ending(jobs_active) AS latest
+        )
+    )
 )
-SELECT buried.id
-FROM buried

@@ -58,6 +58,8 @@ def test_each_fragment_is_defined_once_and_used():
         ("? 'celery'", []),
         ("losses >= ", []),
         ("max_attempts THEN 'dead'", []),
+        ("power(", []),
+        ("@EXPIRED_END AS end_reason", []),
         # It gives the planner the range of an index.
         ("jobs_active.expires_at <=", ["expire_jobs"]),
         *((f"'{prefix}'", []) for prefix in PREFIXES.values()),

@@ -4,4 +4,4 @@
 
 DROP FUNCTION pgjobs_plan_complete_jobs_38c1c6ff;
 
-DROP FUNCTION pgjobs_plan_list_next_jobs_4297b88d;
+DROP FUNCTION pgjobs_plan_list_next_jobs_387c5928;

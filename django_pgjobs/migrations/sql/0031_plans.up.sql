@@ -2,7 +2,7 @@
 --
 -- Locks: no table.
 
-CREATE FUNCTION pgjobs_plan_list_next_jobs_4297b88d(integer, text[], bigint[], integer)
+CREATE FUNCTION pgjobs_plan_list_next_jobs_387c5928(integer, text[], bigint[], integer)
 RETURNS TABLE ("queue" text, "tenant_id" bigint, "job_name" text, "claim_order" bigint, "priority" smallint, "weight" double precision, "room" bigint)
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
@@ -13,14 +13,18 @@ RETURN QUERY SELECT DISTINCT ON (asked.queue, front.tenant_id, named.job_name)
     named.job_name,
     first.claim_order,
     first.priority,
-    coalesce(config.weight, $1::integer) AS weight,
+    coalesce(
+        config.quota_weight * power(2.0::float8, config.priority_boost),
+        $1::integer
+    ) AS weight,
     config.room
 FROM unnest($2::text[], $3::bigint[]) AS asked (queue, after_tenant)
 CROSS JOIN LATERAL unnest(ARRAY(
     SELECT (tenant_id, epoch, claim_order) FROM tenants_with_jobs(asked.queue, asked.after_tenant, $4::integer)
 )) AS front (tenant_id bigint, epoch bigint, claim_order bigint)
 LEFT JOIN LATERAL (
-    SELECT quota_weight * power(2.0::float8, priority_boost) AS weight,
+    SELECT quota_weight,
+        priority_boost,
         CASE WHEN max_concurrent_jobs IS NOT NULL THEN max_concurrent_jobs - (
             SELECT count(*) FROM jobs_active AS job WHERE job.status = 'running'
                 AND job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)

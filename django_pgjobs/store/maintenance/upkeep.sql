@@ -151,11 +151,8 @@ waiting AS (
         is_probe = false,
         cancel_requested = false,
         -- A job that is lost again and again before its only attempt starts backs off too.
-        scheduled_at = expired.finished_at + (NOT expired.is_excused)::integer * random() * make_interval(
-            secs => least(
-                extract(epoch FROM %(backoff_cap)s::interval),
-                extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(greatest(expired.attempt, jobs_active.losses - 2), 30) - 1) - 1)
-            )
+        scheduled_at = expired.finished_at + (NOT expired.is_excused)::integer * @backoff(
+            %(backoff_base)s::interval, %(backoff_cap)s::interval, greatest(expired.attempt, jobs_active.losses - 2), 1
         ),
         @clear_lease()
     FROM expired
@@ -297,29 +294,7 @@ WITH expired AS MATERIALIZED (
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
 ),
-finished AS (
-    DELETE FROM jobs_active
-    WHERE jobs_active.id = ANY (ARRAY(SELECT expired.id FROM expired))
-        AND jobs_active.status <> 'running'
-    RETURNING @kept_columns(jobs_active),
-        'cancelled' AS status,
-        coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
-        NULL AS error_class,
-        @expiry_reason(jobs_active) AS error_message,
-        @expired() AS fingerprint,
-        NULL AS result,
-        NULL AS log,
-        @EXPIRED_END AS end_reason,
-        NULL AS cause_id,
-        jobs_active.held_by AS cause_gate
-),
-buried AS (
-    @move_to_history(finished)
-    RETURNING id,
-        @after_end(true) AS batch_id
-)
-SELECT buried.id
-FROM buried
+@cancel_expired(coalesce(%(now)s::timestamptz, clock_timestamp()), NULL, @expiry_reason(jobs_active))
 
 
 -- maintain/take_leadership: acquire or renew the leadership lease `name`; see maintenance/maintainer.py.

@@ -168,9 +168,7 @@ chosen AS (
     FROM tenant
     LEFT JOIN tenant_config ON tenant_config.tenant_id = tenant.tenant_id
     CROSS JOIN LATERAL (
-        SELECT coalesce(tenant_config.quota_weight, %(default_weight)s::integer)
-            * power(2.0::float8, coalesce(tenant_config.priority_boost, 0))
-            * (tenant.first_at IS NOT NULL OR tenant.running > 0)::integer AS boosted
+        SELECT @tenant_weight(tenant_config) * (tenant.first_at IS NOT NULL OR tenant.running > 0)::integer AS boosted
     ) AS weight
     ORDER BY least(tenant.first_at, tenant.blocked_at),
         tenant.tenant_id

@@ -1,4 +1,4 @@
--- What all claims do with the rows that they have picked.
+-- How claims choose rows, and what they do with them.
 
 -- mark_running(epoch): claim the rows in `picked`, at the time in `clock`.
 -- Matching by ctid leaves the planner one plan: with a join on `picked`, it hashes the whole table when it expects
@@ -60,3 +60,9 @@ AND @job.epoch = @front.epoch
 AND @job.queue_name = @queue
 AND @job.tenant_id = @front.tenant_id
 AND @job.claim_order >= @front.claim_order
+
+-- tenant_weight(config): a tenant's fair-share weight, from its row of tenant_config, which may be all nulls.
+coalesce(
+    @config.quota_weight * power(2.0::float8, @config.priority_boost),
+    %(default_weight)s::integer
+)

@@ -42,3 +42,29 @@
             OR (SELECT latest.outcome <> 'snoozed' OR latest.error_class IS NOT NULL FROM @last_ending(@job) AS latest)
     END
 )
+
+-- cancel_expired(time, error_class, error_message): the end of a statement, which moves the jobs in `expired` to the history.
+-- The statement has locked them. The arguments may refer to jobs_active. It returns `id` of each job.
+finished AS (
+    DELETE FROM jobs_active
+    WHERE jobs_active.id = ANY (ARRAY(SELECT expired.id FROM expired))
+        AND jobs_active.status <> 'running'
+    RETURNING @kept_columns(jobs_active),
+        'cancelled' AS status,
+        @time AS finished_at,
+        @error_class AS error_class,
+        @error_message AS error_message,
+        @expired() AS fingerprint,
+        NULL AS result,
+        NULL AS log,
+        @EXPIRED_END AS end_reason,
+        NULL AS cause_id,
+        jobs_active.held_by AS cause_gate
+),
+buried AS (
+    @move_to_history(finished)
+    RETURNING id,
+        @after_end(true) AS batch_id
+)
+SELECT buried.id
+FROM buried

@@ -12,6 +12,16 @@ CASE
     ELSE 'failed'
 END::job_status
 
+-- backoff(base, cap, failures, discount): a random delay, up to `base` doubled for each failure after the first.
+-- `discount` times `base` is taken off before `cap` applies, so with 1, the first failure has no delay.
+-- definitions/retries.py has the same limit in Python, for estimates.
+random() * make_interval(
+    secs => least(
+        extract(epoch FROM @cap),
+        extract(epoch FROM @base) * (power(2, least(@failures, 30) - 1) - @discount)
+    )
+)
+
 -- end_of_running(job, reason): why a running job ends, for move_to_history. A requested cancellation comes before `reason`.
 CASE WHEN @job.cancel_requested THEN @job.cancel_end_reason ELSE @reason END AS end_reason,
 CASE WHEN @job.cancel_requested THEN @job.cancel_cause_id END AS cause_id,
