@@ -8,6 +8,7 @@ from typing import Any, Final
 from django.db.models import QuerySet
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
 
 from ..conf import get_connection
 from ..states import FINAL, JobStatus
@@ -21,6 +22,10 @@ _EXAMINED: Final = 100_000
 _SELECTED: Final = 10_000
 _COUNTED: Final = 1_000
 _NAMED: Final = 5
+
+_IF_COMPLETED: Final = gettext_lazy(
+    "If a running job still completes, only its cancelled dependents start their fallbacks."
+)
 
 
 def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> list[str]:
@@ -44,7 +49,7 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
         affected += [(pk, True) for pk in later]
         may_complete = action == "cancel" and any(row[1] == JobStatus.RUNNING for row in rows)
         if may_complete and not all(is_cancelled for _pk, is_cancelled in affected):
-            caveats.append(_("A running job that still completes starts no fallback."))
+            caveats.append(str(_IF_COMPLETED))
         return [*_describe(affected, visible), *caveats]
 
 
