@@ -86,6 +86,15 @@ def test_the_admin_shows_it_with_the_permission_for_results(finished, viewer, op
     assert "Doe" not in viewer.get(page).text
 
 
+def test_the_admin_shows_the_latest_state_of_a_progress_bar(operator):  # noqa: F811
+    job = says.enqueue(words=["a,b\r\n", "\r 10%", "\r100%\n", "1 of 3\r", "2 of 3\r"])
+    run_jobs()
+
+    page = operator.get(url("completedjob", "change", job.id))
+
+    assert "<pre>a,b\n100%\n2 of 3</pre>" in page.text
+
+
 def test_erasure_finds_a_name_that_is_split_between_rows(finished):
     other = says.enqueue(words=["Joe"])
     run_jobs()

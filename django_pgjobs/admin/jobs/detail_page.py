@@ -32,7 +32,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...producer.handles.output import JobOutput, Position, output_of
+from ...producer.handles.output import Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.server import read_only
@@ -423,9 +423,12 @@ def show_result(job: CompletedJob) -> str | None:
         return str(result)
 
 
-def show_output(job: ActiveJob | CompletedJob) -> JobOutput | dict[str, str]:
-    """Return the output, or a ``text`` that says why it can't be read."""
+def show_output(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return the output's ``text`` and ``is_cut``, or a ``text`` that says why it is missing."""
     try:
-        return output_of([(job, Position())])[0]
+        output = output_of([(job, Position())])[0]
     except UNREADABLE as error:
         return {"text": str(error)}
+    # A progress bar redraws its line after each carriage return.
+    lines = (line.rstrip("\r").rpartition("\r")[2] for line in output.text.split("\n"))
+    return {"text": "\n".join(lines), "is_cut": output.is_cut}
