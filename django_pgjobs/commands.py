@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import codecs
+import ctypes
 import io
 import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import cache
+from select import select
+from threading import Event, Thread
 from typing import Any, Final, TextIO
 
-from django.core.management import CommandError, call_command
+from django.core import management
+from django.core.management import BaseCommand, CommandError
 
 from . import Job, JobContext, job
 from .conf import get_settings
@@ -54,8 +58,11 @@ def schedule_command(command: str, /, *arguments: object, **options: Any) -> Job
         # The overlap policy knows nothing of manual runs, or of the job's other schedules.
         options.setdefault("concurrency", 1)
     options.setdefault("overlap", "allow" if options.get("catch_up") == "catch_up" else "skip")
+    handler = _make_handler(words)
+    # For the system check, and for JobDefinition.needs_fresh_process.
+    vars(handler).update(pgjobs_command=words[0], pgjobs_command_line=command)
     try:
-        return job(**options)(_make_handler(words))
+        return job(**options)(handler)
     except DuplicateJobName as error:
         raise DuplicateJobName(
             f"There is already a job named {name!r}. To schedule {words[0]} again, pass another "
@@ -77,10 +84,10 @@ def _split(command: object) -> list[str]:
 @cache
 def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
     def run_command(context: JobContext) -> None:
-        with _capture(context) as output:
+        capture = _capture_process if context._owns_process else _capture_thread
+        with _OutputBuffer(context) as buffer, capture(buffer) as output:
             try:
-                # Passing the streams lets the command's own threads use them too.
-                call_command(*words, stdout=output, stderr=output)
+                _call(*words, output=output)
             except CommandError as error:
                 if error.returncode:
                     raise
@@ -95,15 +102,60 @@ def _make_handler(words: tuple[str, ...]) -> Callable[[JobContext], None]:
                 if get_settings().exact_outcomes or (context.is_stopping and code is None):
                     raise
 
-    # For the system check.
-    vars(run_command)["pgjobs_command"] = words[0]
     return run_command
 
 
+def _call(name: str, *arguments: str, output: TextIO) -> None:
+    app = management.get_commands().get(name)
+    command: Any = management.load_command_class(app, name) if isinstance(app, str) else name
+    if isinstance(command, BaseCommand | str):
+        # Passing the streams lets the command's own threads use them too.
+        management.call_command(command, *arguments, stdout=output, stderr=output)
+    else:
+        # django-click's commands take no streams, and only this call gives their exit codes.
+        command.run_from_argv(["manage.py", name, *arguments])
+
+
 @contextmanager
-def _capture(context: JobContext) -> Iterator[TextIO]:
+def _capture_process(buffer: _OutputBuffer) -> Iterator[TextIO]:
+    """Send what this process and its subprocesses print to the job's output."""
+    (source, sink), is_done = os.pipe(), Event()
+
+    def copy() -> None:
+        # End of file may never come: a helper such as multiprocessing's keeps the pipe open.
+        is_last = False
+        while not is_last:
+            is_last = is_done.is_set()
+            if select([source], [], [], 0 if is_last else 0.05)[0]:
+                buffer.write(os.read(source, 2**20))  # enough to empty the pipe
+
+    copier = Thread(target=copy, name="pgjobs-output", daemon=True)
+    copier.start()
+    out, err = os.dup(1), os.dup(2)
+    _redirect(sink, sink)
+    try:
+        yield sys.stdout
+    finally:
+        _redirect(out, err)
+        is_done.set()
+        copier.join()
+        for descriptor in (source, sink, out, err):
+            os.close(descriptor)
+
+
+def _redirect(out: int, err: int) -> None:
+    """Flush the buffers of Python and C, and replace standard output and standard error."""
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(AttributeError, OSError, ValueError):  # the command has removed or closed it
+            stream.flush()
+    ctypes.CDLL(None).fflush(None)
+    os.dup2(out, 1)
+    os.dup2(err, 2)
+
+
+@contextmanager
+def _capture_thread(buffer: Any) -> Iterator[TextIO]:
     """Send what this thread prints to the job's output, and give it an empty standard input."""
-    buffer: Any = _OutputBuffer(context)
     output = io.TextIOWrapper(buffer, "utf-8", "backslashreplace", write_through=True)
     with open(os.devnull, encoding="utf-8") as nothing:
         streams: dict[str, TextIO] = {"stdin": nothing, "stdout": output, "stderr": output}
@@ -116,7 +168,6 @@ def _capture(context: JobContext) -> Iterator[TextIO]:
             yield output
         finally:
             _streams.reset(token)
-            buffer.write_tail()
 
 
 class _StreamProxy:
@@ -158,7 +209,8 @@ class _OutputBuffer(io.RawIOBase):
         self._tail = (self._tail + text[room:])[-_TAIL:]
         return len(data)
 
-    def write_tail(self) -> None:
+    def __exit__(self, *error: object) -> None:
+        # It stays open, because the command's threads and log handlers may keep the stream.
         if (omitted := self._size - _HEAD - _TAIL) > 0:
             self._context.write(f"\n… {omitted} characters …\n")
         if self._tail:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from contextvars import Context
+from dataclasses import replace
+from types import ModuleType
 
 import pytest
 from django.core.checks import run_checks
@@ -13,7 +16,7 @@ from django.db import transaction
 
 from django_pgjobs import JobContext
 from django_pgjobs.commands import schedule_command
-from django_pgjobs.definitions.registry import registry
+from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.exceptions import (
     DuplicateJobName,
     InvalidHandler,
@@ -22,6 +25,8 @@ from django_pgjobs.exceptions import (
 )
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
+from django_pgjobs.worker.pools.pool import Routing
+from tests.app.jobs import noop
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("declare")]
 
@@ -179,3 +184,91 @@ def test_the_check_finds_a_wrong_name_without_importing_commands(monkeypatch):
 
     assert "nightyl" in error.msg
     assert "nightly" in error.hint
+
+
+@pytest.mark.parametrize(
+    ("line", "found"),
+    [
+        (">> /var/log/cron.log 2>&1", ">>"),
+        ("auth&& check admin", "&&"),
+        ("| mail root", "|"),
+        ("--day $(date +%F)", "$("),
+        ('--day "it\'s `date`"', "`"),
+        ('--to "$HOME/it\'s"', "$HOME"),
+        ("'a > b' '$(c)' \\;", None),
+        ('"^(a|b)$" "it\'s > 5$"', None),
+    ],
+)
+def test_the_check_warns_about_what_only_a_shell_understands(line, found):
+    schedule_command(f"check {line}", "computed && $(safe)", cron="@daily")
+
+    warnings = [one for one in run_checks() if one.id == "pgjobs.W032"]
+
+    assert [repr(found) in one.msg for one in warnings] == ([True] if found else [])
+
+
+@pytest.mark.parametrize(
+    ("line", "printed", "error"),
+    [
+        ("--code 0", "code 0\n", ""),
+        ("--code 3", "code 3\n", "code 3"),
+        ("--cod", "--cod", "code 2"),
+    ],
+)
+def test_a_django_click_command_runs(nightly, monkeypatch, line, printed, error):
+    click = pytest.importorskip("djclick")
+    declared = nightly(print, line)
+    module = ModuleType("clicked.management.commands.nightly")
+    monkeypatch.setitem(sys.modules, module.__name__, module)
+    monkeypatch.setitem(get_commands(), "nightly", "clicked")
+
+    def command(code):
+        click.echo(f"code {code}")
+        click.get_current_context().exit(code)
+
+    command.__module__ = module.__name__
+    click.command()(click.option("--code", type=int)(command))
+
+    job = run(declared)
+
+    assert job.status == ("dead" if error else "completed")
+    assert error in (job.error or "")
+    assert printed in job.read_output().text
+
+
+@pytest.mark.parametrize(
+    ("is_isolated", "pool", "expected"),
+    [
+        (True, None, ("processes", True)),
+        (True, "threads", ("threads", False)),
+        (False, None, ("threads", False)),
+        (False, "processes", ("processes", False)),
+    ],
+)
+def test_a_fresh_process_is_opt_in(settings, is_isolated, pool, expected):
+    settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
+    declared = schedule_command("check", cron="@daily", pool=pool)
+
+    chosen = Routing(registry, "threads", ["threads", "processes"]).pool_of(declared.name)
+
+    assert (chosen, declared.definition.needs_fresh_process) == expected
+
+
+def test_the_process_pool_is_occasional_while_only_commands_use_it(settings):
+    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
+    jobs = Registry()
+    jobs.add(schedule_command("check", cron="@daily").definition)
+    routing = Routing(jobs, "threads", ["threads", "processes"])
+    assert routing.occasional_pools() == {"processes"}
+
+    jobs.add(replace(noop.definition, pool="processes"))
+
+    assert routing.occasional_pools() == set()
+
+
+def test_run_jobs_runs_an_isolated_command_in_the_tests_transaction(nightly, settings):
+    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
+
+    job = run(nightly(lambda _: print(os.getpid(), ActiveJob.objects.count())))
+
+    assert job.read_output().text == f"{os.getpid()} 1\n"

@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from typing import Any
+import re
+from typing import Any, Final
 
-from django.core.checks import CheckMessage, Error, register
+from django.core.checks import CheckMessage, Error, Warning, register
 from django.core.management import get_commands
 
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..parsing.suggestions import nearest
 
+#: What a shell would leave as it is. Between double quotes, it still expands variables.
+_QUOTED: Final = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\$`]|\$(?![\w({]))*\"""")
+_SHELL_SYNTAX: Final = re.compile(r"[|&;<>`]+|\$(?:[({]|\w+)")
+
 
 @register()
 def check_commands(**kwargs: Any) -> list[CheckMessage]:
-    """Check that each scheduled command exists. Importing it could have side effects."""
+    """Check each scheduled command's name and line. Importing it could have side effects."""
     errors: list[CheckMessage] = []
     for definition in registry if has_cron_in_tasks_modules() else registry.peek_definitions():
         command = getattr(definition.function, "pgjobs_command", None)
@@ -28,6 +33,16 @@ def check_commands(**kwargs: Any) -> list[CheckMessage]:
                     else "Pass what follows manage.py, and add its app to INSTALLED_APPS.",
                     obj=f"Job {definition.name!r}",
                     id="pgjobs.E030",
+                )
+            )
+        line = getattr(definition.function, "pgjobs_command_line", None)
+        if isinstance(line, str) and (found := _SHELL_SYNTAX.search(_QUOTED.sub(" ", line))):
+            errors.append(
+                Warning(
+                    f"There is no shell, so the command gets {found[0]!r} as plain text.",
+                    hint="Do that part in Python. If you mean the text, put it in single quotes.",
+                    obj=f"Job {definition.name!r}",
+                    id="pgjobs.W032",
                 )
             )
     return errors

@@ -124,6 +124,8 @@ class PgJobsSettings:
     fair_names: bool = False
     #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs.
     process_concurrency: int | None = None
+    #: Whether each run of a scheduled management command gets a fresh child process.
+    isolate_commands: bool = False
     #: Whether a container's CPU limit, rounded up, caps the default number of processes.
     follow_cpu_limit: bool = False
     #: Replace a child process after this many jobs. None means no limit.

@@ -29,6 +29,7 @@ from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
 from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of
 from .gates.limits import Limit, limits_of
 from .gates.uniqueness import policy_of, unique_names
+from .pools import THREADS
 from .retries import BackoffPolicy, Exceptions, exceptions_of
 from .validation import (
     MAX_NAME_BYTES,
@@ -170,6 +171,12 @@ class JobDefinition:
     def progress_extends_timeout(self) -> bool:
         """Whether ``effective_timeout`` counts from the job's latest progress."""
         return self._takes_default_timeout and get_settings().progress_extends_timeout
+
+    @property
+    def needs_fresh_process(self) -> bool:
+        """Whether this is a scheduled command that gets a child process for each run."""
+        is_command = isinstance(getattr(self.function, "pgjobs_command", None), str)
+        return is_command and self.pool != THREADS and get_settings().isolate_commands
 
     @property
     def runs_at_most_once(self) -> bool:

@@ -176,6 +176,9 @@ class Capacity:
     An ordinary claim cannot choose among the jobs of its queue. So a queue has room only if
     every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
     here. While the worker is drained or about to restart (``is_draining``), no queue has room.
+
+    An ``occasional`` pool counts only when it is full, or a nightly command would limit every
+    claim from its queue to the number of processes.
     """
 
     def __init__(
@@ -184,7 +187,9 @@ class Capacity:
         pools_of_queues: Iterable[tuple[str, str]],
         *,
         prefetches: bool = True,
+        occasional: Collection[str] = (),
     ) -> None:
+        self._occasional = occasional
         self.is_draining = False
         self.loads = {name: Load(size, prefetches=prefetches) for name, size in sizes.items()}
         self._pools = defaultdict[str, set[str]](set)
@@ -254,7 +259,9 @@ class Capacity:
 
     def _loads_of(self, queue: str) -> Iterator[Load]:
         # An undeclared queue can hold jobs for any pool.
-        return (self.loads[pool] for pool in self._pools.get(queue) or self.used)
+        pools = self._pools.get(queue) or self.used
+        ignored = {pool for pool in self._occasional if pool in pools and self.loads[pool].free}
+        return (self.loads[pool] for pool in pools - ignored or pools)
 
 
 class Turns:

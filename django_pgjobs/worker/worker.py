@@ -101,6 +101,7 @@ class Worker:
             sizes,
             self._routing.pools_of_queues(settings.default_queue),
             prefetches=settings.prefetch,
+            occasional=self._routing.occasional_pools(),
         )
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()

@@ -74,6 +74,16 @@ def test_a_queue_has_room_as_its_own_pools_have():
     assert capacity.free("mail") == 100
 
 
+def test_an_occasional_pool_limits_a_shared_queue_only_when_it_is_full():
+    queues = [("both", THREADS), ("both", PROCESSES), ("cron", PROCESSES)]
+    capacity = Capacity({THREADS: 10, PROCESSES: 2}, queues, occasional={PROCESSES})
+    assert (capacity.room("both"), capacity.room("cron")) == (10, 2)
+
+    capacity.loads[PROCESSES].add(2)
+
+    assert (capacity.room("both"), capacity.room("cron")) == (0, 0)
+
+
 def test_an_undeclared_queue_may_hold_jobs_for_any_pool():
     capacity = Capacity(SIZES, [("mail", ASYNC), ("reports", THREADS)])
 

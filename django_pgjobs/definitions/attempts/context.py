@@ -93,6 +93,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _expires_at: float | None = field(default=None, repr=False)
     _overtime: Overtime = field(default=NO_OVERTIME, repr=False, compare=False)
     _is_cut_short: bool = field(default=False, repr=False)
+    _owns_process: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
     _has_encrypted: bool = field(default=False, repr=False)
     _has_saved_cursor: bool = field(default=False, repr=False)

@@ -175,6 +175,7 @@ class Child:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
+            attempt.context._owns_process = bool(definition and definition.needs_fresh_process)
             return_connections()
             threads = threading.enumerate()
             execution.run(attempt)

@@ -216,13 +216,18 @@ class Routing:
         for definition in self._registry:
             yield definition.queue or default_queue, self._choose(definition)
 
+    def occasional_pools(self) -> set[str]:
+        """Return the process pool if only scheduled commands use it."""
+        users = [one for one in self._registry if self._choose(one) == PROCESSES]
+        return {PROCESSES} if users and all(one.needs_fresh_process for one in users) else set()
+
     def _choose(self, definition: JobDefinition) -> str:
         wanted = _suits(definition, self._default)
         return wanted if wanted in self._pools else THREADS
 
 
 def _suits(definition: JobDefinition, default: str) -> str:
-    if _is_hindered_by_patches(definition):
+    if definition.needs_fresh_process or _is_hindered_by_patches(definition):
         return PROCESSES
     if definition.chunk is not None and default == PROCESSES:
         # A child process takes one job at a time, so it can't fill a chunk.

@@ -136,7 +136,8 @@ class ProcessRunner:
         # A suspected poison pill needs a process that no other job can have damaged. But one crash
         # can make hundreds of suspects, so those that succeed pass their process on to the next.
         is_used = self._process is not None and self._process.jobs_run > 0
-        if attempt.is_suspect and is_used and not self._last_was_innocent:
+        needs_unused = attempt.is_suspect and not self._last_was_innocent
+        if is_used and (needs_unused or self.needs_fresh_process(attempt)):
             self.close()
         self._last_was_innocent = False
         process = self.prepare()
@@ -180,9 +181,14 @@ class ProcessRunner:
             run_aside(report_here, job)
         self._watch.drop(alarm)
 
+    def needs_fresh_process(self, attempt: Attempt) -> bool:
+        """Return whether no other job may run in the attempt's process, before or after it."""
+        definition = self._registry.find(attempt.job.job_name)
+        return definition is not None and definition.needs_fresh_process
+
     def recycle_if_needed(self, attempt: Attempt) -> None:
         """Close the process if it should be replaced after ``attempt``."""
-        if self._needs_recycling(attempt):
+        if self.needs_fresh_process(attempt) or self._needs_recycling(attempt):
             self.close()
 
     def close(self, *, within: float = _END_WITHIN) -> None:

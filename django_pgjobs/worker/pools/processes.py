@@ -20,6 +20,7 @@ from ...exceptions import JobInterrupted
 from ..attempts import Attempt
 from ..capacity import RunTime
 from ..outages import pause_before_restart
+from ..run.connections.cleanup import close_connections
 from ..run.outcomes.end_attempt import end
 from ..run.outcomes.failures import released
 from ..run.stacks import Snapshot
@@ -187,7 +188,21 @@ class ProcessPool:
             attempt = self._next()
             if attempt is not None:
                 self._run_attempt(runner, attempt)
+                if runner.needs_fresh_process(attempt) and self._retire(runner):
+                    break
         runner.close()
+        close_connections()
+
+    def _retire(self, runner: ProcessRunner) -> bool:
+        """Remove a free runner unless an attempt needs it, so that it starts no idle process."""
+        with self._changed:
+            if len(self._waiting) >= self._free:
+                return False
+            self._free -= 1
+            del self._runners[runner]
+            # It may have admitted a suspect without waking another runner.
+            self._changed.notify()
+            return True
 
     def _next(self) -> Attempt | None:
         with self._changed:
