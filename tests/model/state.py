@@ -29,6 +29,7 @@ class Settings:
     """The values of ``PGJOBS`` that change the rules."""
 
     inherit_tenant: bool = False
+    inherit_tags: bool = False
     full_replace: bool = False
     unique_next_run: bool = False
     exact_outcomes: bool = False

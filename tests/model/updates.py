@@ -8,6 +8,8 @@ the arguments carry over. A job's next run is no correction, so it supersedes no
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from tests.model.rules import Queue
 from tests.model.state import CONDITIONS, Refused
 
@@ -108,6 +110,9 @@ class UpdatedQueue(Queue):
 
     def enqueue_from(self, job, request):
         """A running job enqueues other arguments. It isn't its own duplicate."""
+        # With an explicit key, the new job may be shared with other people's jobs.
+        if self.settings.inherit_tags and not job.idempotency_key:
+            request = replace(request, tags=job.tags)
         outcome, jobs = self.enqueue(request)
         is_own = outcome == "found" and self.chosen(request, jobs) is job
         is_outdated = self.successor(job) or job.has_erased_successor or job.is_asked_to_stop
