@@ -38,6 +38,7 @@ from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
 from .observability.database.schema import explain_unusable
+from .producer.guards.mistakes import worker_check
 from .sentry import empty_scope
 from .store.outages import outages_as_operational
 from .worker.forks import isolate_forks, terminate_children
@@ -86,6 +87,7 @@ def run_worker_here(
     if type(concurrency) is not int or concurrency < 1:
         raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
     note_embedding(sys._getframe(1).f_globals)
+    worker_check.acquire(blocking=False)
     settings = get_settings()
     options = WorkerOptions(
         queues=queues,

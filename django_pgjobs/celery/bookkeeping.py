@@ -20,7 +20,8 @@ from psycopg.pq import TransactionStatus
 from ..conf import get_shards
 from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.persistence import is_in_transaction
-from .connections import clean_connection, is_in_test, is_sender, is_test_run, keeps_connections
+from ..producer.guards.mistakes import is_test_run
+from .connections import clean_connection, is_in_test, is_sender, keeps_connections
 from .messages import task_id_of
 
 #: The attribute of Django's connection that holds the clean one which its thread has borrowed.

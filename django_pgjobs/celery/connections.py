@@ -22,6 +22,7 @@ from ..adapters.asgiref import CALLER, find_sync_caller
 from ..conf import get_shards
 from ..definitions.attempts.context import running_job
 from ..definitions.attempts.persistence import outlast_outage, retry_write
+from ..producer.guards.mistakes import is_test_run
 from ..store.connections.poolers import is_direct
 from .shared_connections import SharedConnections
 
@@ -162,11 +163,6 @@ def is_in_test(connection: BaseDatabaseWrapper) -> bool:
     """Return whether a connection is in a TestCase's transaction, or a job that it runs."""
     blocks = getattr(connection, "_lender", connection).atomic_blocks
     return any(getattr(block, "_from_testcase", False) for block in blocks)
-
-
-def is_test_run() -> bool:
-    """Return whether a test runner has called ``setup_test_environment()``."""
-    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
 
 def is_in_hub() -> bool:

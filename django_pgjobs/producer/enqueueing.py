@@ -31,7 +31,7 @@ from ..store.enqueue import (
 from ..store.execute import JobId
 from ..store.gates.admission import assign_positions
 from .gates.links import check_members
-from .guards.mistakes import warn_if_absorbed
+from .guards.mistakes import hint_if_no_worker, warn_if_absorbed
 from .guards.privileges import has_insert_functions
 from .guards.quotas import check_quotas
 from .guards.secrets import safeguard, safeguard_meta
@@ -187,6 +187,7 @@ def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
     The queries run inside ``scope``, and the project's span processors outside it.
     """
     note_enqueue()
+    hint_if_no_worker()
     if get_settings().tracing is None:
         with scope():
             return _insert_one(job)
@@ -248,6 +249,7 @@ def enqueue_or_find(
     The handles of ``reservations`` follow those of the jobs.
     """
     note_enqueue()
+    hint_if_no_worker()
     connection = connections[get_settings().database]
     if own := find_own_jobs(connection, prepared):
         warn_if_absorbed((prepared[index], one.id) for index, one in own.items())

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import wraps
+from threading import Lock
 from typing import ParamSpec, TypeVar
 
+from django.conf import settings
 from django.core.exceptions import SynchronousOnlyOperation
+from django.db import connections
+from django.db.models.functions import Now
 
+from ...conf import get_settings
 from ...definitions.attempts.context import running_job
 from ...store.enqueue import NewJob
 
@@ -16,6 +23,9 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 logger = logging.getLogger("django_pgjobs")
+
+#: Held once this process has looked for a worker, or has its own.
+worker_check = Lock()
 
 
 def sync_only(alternative: str = "") -> Callable[[Callable[P, R]], Callable[P, R]]:
@@ -38,6 +48,28 @@ def sync_only(alternative: str = "") -> Callable[[Callable[P, R]], Callable[P, R
         return call
 
     return decorate
+
+
+def is_test_run() -> bool:
+    """Return whether a test runner has called ``setup_test_environment()``."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
+def hint_if_no_worker() -> None:
+    """With ``DEBUG``, look for a worker once: after the commit, where an error spoils nothing."""
+    if settings.DEBUG and not worker_check.locked() and not is_test_run():
+        with suppress(Exception):
+            connections[db := get_settings().database].on_commit(lambda: _hint(db))
+
+
+def _hint(db: str) -> None:
+    with suppress(Exception):
+        from ...models import JobWorker  # noqa: PLC0415
+
+        is_idle = not connections[db].connection.info.transaction_status
+        live = JobWorker.objects.filter(heartbeat_at__gt=Now() - get_settings().lease_duration)
+        if is_idle and worker_check.acquire(blocking=False) and not live.using(db).exists():
+            logger.warning("No worker is running, so jobs wait. Start manage.py pgjobs_worker.")
 
 
 def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
