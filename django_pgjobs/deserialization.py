@@ -18,6 +18,7 @@ from django.dispatch import receiver
 from .conf import MAX_SHARDS, get_shards
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
+from .producer.guards.mistakes import is_test_run
 from .store.maintenance.restores import advance_sequence, list_unwritten_tables
 from .store.shards.ids import FIRST_ID, advance_fence
 
@@ -86,9 +87,6 @@ def speed_up_test_flushes(*, sender: AppConfig, using: str, **kwargs: Any) -> No
     TRUNCATE creates new files for a table and its indexes even if it is empty. Overriding the
     command instead would hide the ``flush`` of a later app.
     """
-    # Not needed at startup.
-    from .celery.connections import is_test_run  # noqa: PLC0415
-
     if sender.label != "django_pgjobs" or not is_test_run() or using not in get_shards():
         return
     ops = connections[using].ops

@@ -80,6 +80,7 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 
 #: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
+_UNSUCCESSFUL = FINAL - {JobStatus.COMPLETED}
 
 #: How many shutdowns may kill a job for free while it makes no progress. It may be their cause:
 #: a failed liveness probe or a memory watchdog sends the same signal as a deploy.
@@ -105,6 +106,8 @@ SETTLE_QUEUE = "pgjobs.celery"
 
 #: The jobs that deliver outbox events.
 EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+#: Keys of their metadata, as in the fragments ``max_age`` and ``is_customers_matter``.
+MAX_AGE, FOR_CUSTOMER = "pgjobs_max_age", "pgjobs_for_customer"
 
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2
@@ -112,22 +115,10 @@ SUSPECT_AFTER = 2
 #: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive brings back
 #: a DEAD or CANCELLED job, and blocks the dependents that its failure had let go.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
-    **dict.fromkeys(
-        WAITING, frozenset({JobStatus.PENDING, JobStatus.BLOCKED, JobStatus.CANCELLED})
-    ),
-    JobStatus.BLOCKED: WAITING | {JobStatus.PENDING, JobStatus.CANCELLED},
-    JobStatus.PENDING: WAITING | {JobStatus.RUNNING, JobStatus.BLOCKED, JobStatus.CANCELLED},
-    JobStatus.RUNNING: frozenset(
-        {
-            JobStatus.COMPLETED,
-            JobStatus.FAILED,
-            JobStatus.RETRYABLE,
-            JobStatus.PENDING,
-            JobStatus.BLOCKED,
-            JobStatus.DEAD,
-            JobStatus.CANCELLED,
-        }
-    ),
+    **dict.fromkeys(WAITING, _UNSUCCESSFUL | {JobStatus.PENDING, JobStatus.BLOCKED}),
+    JobStatus.BLOCKED: WAITING | _UNSUCCESSFUL | {JobStatus.PENDING},
+    JobStatus.PENDING: WAITING | _UNSUCCESSFUL | {JobStatus.RUNNING, JobStatus.BLOCKED},
+    JobStatus.RUNNING: frozenset(JobStatus) - {JobStatus.SCHEDULED, JobStatus.RUNNING},
     JobStatus.COMPLETED: frozenset(),
     JobStatus.DEAD: frozenset({JobStatus.PENDING, JobStatus.BLOCKED}),
     JobStatus.CANCELLED: frozenset({JobStatus.SCHEDULED, JobStatus.PENDING, JobStatus.BLOCKED}),

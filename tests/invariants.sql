@@ -103,6 +103,7 @@ LEFT JOIN job_attempts AS last
     AND last.claim = finished.claims
 WHERE (
     finished.status = 'dead'
+    AND finished.end_reason IS DISTINCT FROM 'expired'
     AND coalesce(last.outcome NOT IN ('failed', 'timeout', 'lost'), true)
 ) OR last.finished_at > finished.completed_at
 -- name: I10 a fence token is issued once

@@ -10,4 +10,5 @@ RECOMMENDED: Final[Mapping[str, Any]] = {
     "DEFAULTS": "0.7",
     "READ_FROM_PRIMARY": True,
     "ISOLATE_COMMANDS": True,
+    "WEBHOOK_MAX_EVENT_AGE": "3 days",
 }

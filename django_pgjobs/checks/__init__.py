@@ -26,6 +26,7 @@ from ..definitions.attempts.middleware import find_factory
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
+from ..producer.guards.mistakes import is_test_run
 from ..producer.guards.wrappers import is_wrapped
 from ..routers import PgJobsRouter
 from ..shards import on_shard
@@ -222,7 +223,6 @@ def check_stored_schedules(
     """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
     # The app registry is not ready when this module is imported.
     from ..administration.cron.schedule_warnings import find_warnings  # noqa: PLC0415
-    from ..celery.connections import is_test_run  # noqa: PLC0415
 
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]

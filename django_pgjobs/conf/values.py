@@ -194,6 +194,8 @@ class PgJobsSettings:
     schedule_owner: str = "project"
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
+    #: The default ``MAX_EVENT_AGE`` of webhook targets. None means no limit.
+    webhook_max_event_age: timedelta | None = None
     #: Dotted path of the Celery app whose tasks run as jobs, if it isn't found automatically. With
     #: ``CELERY_QUEUES``, it is instead the app whose broker gets their jobs.
     celery_app: str | None = None

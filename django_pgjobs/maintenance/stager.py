@@ -56,7 +56,8 @@ class Expirer:
         expired = expire_jobs(connection, limit=batch_size)
         expired += expire_retries(connection, limit=batch_size)
         self.report(expired)
-        return Report(touched=expired, is_full=len(expired) >= batch_size)
+        ended = expired + expire_retries(connection, limit=batch_size, events=True)
+        return Report(touched=ended, is_full=len(ended) >= batch_size)
 
     @classmethod
     def report(cls, expired: Sequence[JobId]) -> None:

@@ -34,6 +34,7 @@ class Event:
         address: The destination within the target: a topic, a queue or a URL.
         uid: The same in every delivery, and never that of another event. Targets send it as the
             deduplication id of the message. Defaults to ``id``.
+        tenant_id: The tenant that it was published for, or 0. It is not sent.
 
     See: https://github.com/cloudevents/spec
     """
@@ -46,6 +47,7 @@ class Event:
     key: str | None
     address: str
     uid: str = ""
+    tenant_id: int = 0
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "uid", self.uid or self.id)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any, Final, cast
+
+from django.core.exceptions import ImproperlyConfigured
 
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.gates.breakers import Breaker
@@ -23,8 +26,18 @@ _CHUNK: Final = 100
 #: may already have sent it under the job's id.
 HAS_UID: Final = "has_uid"
 
+
+class _HostBreaker(Breaker):
+    def _is_customer(self, name: str) -> bool:
+        # It may be another breaker's name, or its target may have been removed.
+        with suppress(ValueError, ImproperlyConfigured):
+            target, host = json.loads(name.replace("outbox/", "[", 1) + "]")
+            return get_target(target)._is_customer(host)  # noqa: SLF001
+        return False
+
+
 #: Keeps an outage from using up the events' attempts, and one dead host from delaying others.
-OUTBOX: Final = Breaker("outbox", by=("target", "host"), minimum=5, period=timedelta(minutes=10))
+OUTBOX: Final = _HostBreaker("outbox", by=("target", "host"), minimum=5, period="10 min")
 
 
 @dataclass(frozen=True)
@@ -106,6 +119,7 @@ def _events_of(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list
             id=str(one.id),
             uid=one.uid if HAS_UID in one.meta else "",
             source=target.source,
+            tenant_id=one.tenant_id,
             **{name: one.arguments[name] for name in ("type", "time", "data", "key", "address")},
         )
         for one in jobs

@@ -14,8 +14,9 @@ from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import PreparedJob
+from ..states import FOR_CUSTOMER, MAX_AGE
 from .jobs import HAS_UID, asend_events, send_events
-from .targets import AsyncTarget, Target, get_target
+from .targets import AsyncTarget, get_target
 
 
 @sync_only()
@@ -74,16 +75,19 @@ def new_event(
     except ValueError as error:
         raise InvalidOption(f"Cannot publish {event_type!r} to {to!r}: {error}") from None
     job = asend_events if isinstance(target, AsyncTarget) else send_events
+    host, age = target.host_of(where), target.max_event_age
+    marks = {MAX_AGE: age and age.total_seconds(), FOR_CUSTOMER: target._is_customer(host)}  # noqa: SLF001
     request = job.using(
         queue=target.queue,
         max_attempts=target.max_attempts,
         tenant=tenant,
-        meta={HAS_UID: True},
-        group=None if key is None else _group_of(to, key, _other_host(target, where)),
+        expires=age,
+        meta={HAS_UID: True} | {name: mark for name, mark in marks.items() if mark},
+        group=None if key is None else _group_of(to, key, target._other_host(host)),  # noqa: SLF001
     )
     return request.prepare(
         target=to,
-        host=target.host_of(where),
+        host=host,
         address=where,
         type=event_type,
         time=timezone.now(),
@@ -95,12 +99,6 @@ def new_event(
 def _as_text(key: object) -> object:
     """Convert a primary key to a string, which CloudEvents and the brokers require."""
     return str(key) if isinstance(from_numpy(key), int | UUID) else key
-
-
-def _other_host(target: Target | AsyncTarget, address: str) -> str | None:
-    """Return the host of an address, or None if it is the host of the target's default address."""
-    host = target.host_of(address)
-    return None if target.address and host == target.host_of(target.address) else host
 
 
 def _group_of(to: str, key: str, host: str | None) -> str:

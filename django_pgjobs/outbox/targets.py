@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from datetime import timedelta
 from functools import cache
 from typing import Any, Final, Generic, TypeVar
 from weakref import WeakKeyDictionary
@@ -15,7 +16,7 @@ from django.utils.module_loading import import_string
 
 from ..conf import get_settings
 from ..exceptions import EventRefused
-from ..parsing import parse_integer
+from ..parsing import parse_duration, parse_integer
 from ..parsing.suggestions import suggest
 from .events import Event
 
@@ -45,12 +46,14 @@ class _Target(ABC):
         address: The default address of its events. None to use the event type.
         queue: The queue of the delivery jobs. None for the default queue.
         max_attempts: The ``max_attempts`` of the delivery jobs.
+        max_event_age: An event that is still undelivered after this long is dead. None for never.
     """
 
     source: str
     address: str | None
     queue: str | None
     max_attempts: int
+    max_event_age: timedelta | None = None
 
     #: Options that work but should be changed.
     _warnings: Sequence[str] = ()
@@ -69,6 +72,12 @@ class _Target(ABC):
     def host_of(self, address: str) -> str | None:
         """Return the part of the target that can fail independently for this address, or None."""
         return None
+
+    def _other_host(self, host: str | None) -> str | None:
+        return None if self.address and host == self.host_of(self.address) else host
+
+    def _is_customer(self, host: str | None) -> bool:
+        return False
 
 
 class Target(_Target):
@@ -164,8 +173,13 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
         "max_attempts": options.pop("max_attempts", _ATTEMPTS),
     }
     try:
-        if isinstance(attempts := own["max_attempts"], str):
-            own["max_attempts"] = parse_integer(attempts.strip() or _ATTEMPTS)
+        is_text = isinstance(attempts := own["max_attempts"], str)
+        own["max_attempts"] = parse_integer(attempts.strip() or _ATTEMPTS) if is_text else attempts
+        if "max_event_age" in options:
+            age = options.pop("max_event_age")
+            own["max_event_age"] = age = None if age in (None, "") else parse_duration(age)
+            if age is not None and age <= timedelta(0):
+                raise ValueError(f"MAX_EVENT_AGE must be positive or None, not {age}.")
         backend = import_string(options.pop("backend"))
         target = backend(name, **options)
     except ImportError as error:

@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 
 import urllib3
 
+from ..conf import get_settings
 from ..outcomes import Cancel, Retry
 from ..parsing import Duration, parse_retry_after
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
@@ -75,6 +76,7 @@ class Webhooks(Target):
     ) -> None:
         super().__init__(name)
         HOOKS.require()
+        self.max_event_age = get_settings().webhook_max_event_age
         self._secrets = [secret] if isinstance(secret, str) else list(secret)
         keys = [_key_of(one) for one in self._secrets]
         if any(len(key) < _SHORTEST_SECRET_BYTES for key in keys):
@@ -110,6 +112,9 @@ class Webhooks(Target):
     def host_of(self, address: str) -> str | None:
         """Return the URL's host. Each host has its own circuit breaker."""
         return urlsplit(address).hostname
+
+    def _is_customer(self, host: str | None) -> bool:
+        return self._other_host(host) is not None
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, each with its own deadline."""

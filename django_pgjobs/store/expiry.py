@@ -25,8 +25,8 @@ def mark_retries(connection: Executor, ids: Collection[JobId]) -> None:
         execute(connection, "finish/mark_retries", {"ids": list(ids)})
 
 
-def expire_retries(connection: Executor, *, limit: int) -> list[JobId]:
-    """Cancel jobs that were not retried in time."""
-    if not _retries_expire():
+def expire_retries(connection: Executor, *, limit: int, events: bool = False) -> list[JobId]:
+    """Cancel jobs that were not retried in time. Or make the ``events`` dead that are too old."""
+    if not (events or _retries_expire()):
         return []
-    return fetch_values(connection, "maintain/expire_retries", {"limit": limit})
+    return fetch_values(connection, "maintain/expire_retries", {"limit": limit, "events": events})

@@ -31,7 +31,8 @@ WHERE job.id = ANY (ARRAY(
 
 -- maintain/expire_retries: cancel up to `limit` jobs whose retry has not started by their expires_at.
 --
--- limit  int  from 1 to 1000
+-- limit   int      from 1 to 1000
+-- events  boolean  end the events that are past their max_age instead, started or not. They are dead
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -42,7 +43,8 @@ WITH expired AS MATERIALIZED (
         SELECT job.id
         FROM jobs_active AS job
         WHERE job.status <> 'running'
-            AND @is_late_retry(job, statement_timestamp())
+            AND job.expires_at <= statement_timestamp()
+            AND CASE WHEN %(events)s::boolean THEN @max_age(job) IS NOT NULL ELSE @is_late_retry(job, statement_timestamp()) END
         ORDER BY job.expires_at
         -- With only a parameter, a generic plan expects a tenth of all rows, which would trigger JIT.
         LIMIT 1000
@@ -54,7 +56,7 @@ WITH expired AS MATERIALIZED (
     clock_timestamp(),
     (SELECT latest.error_class FROM @last_ending(jobs_active) AS latest),
     concat(
-        'Expired: not retried by ' || jobs_active.expires_at::text || '.',
+        'Expired: not ', CASE WHEN %(events)s::boolean THEN 'delivered' ELSE 'retried' END, ' by ', jobs_active.expires_at, '.',
         (
             SELECT ' The last error was: ' || nullif(concat_ws(': ', latest.error_class, latest.error_message), '')
             FROM @last_ending(jobs_active) AS latest

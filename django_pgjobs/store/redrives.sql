@@ -61,13 +61,13 @@ free AS MATERIALIZED (
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
 -- The job is due now, and expires_at is dropped, or it would expire immediately. But a job whose time has not come
 -- keeps both, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents.
--- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone.
+-- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone. A max_age starts again.
 returned AS (
     INSERT INTO jobs_active (@REDRIVEN, @queueing_columns(), idempotency_key, meta, generation, losses)
     SELECT found.@REDRIVEN,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         CASE WHEN found.is_early THEN found.scheduled_at ELSE statement_timestamp() END,
-        CASE WHEN found.is_early OR found.is_dependent THEN found.expires_at END,
+        coalesce(CASE WHEN found.is_early OR found.is_dependent THEN found.expires_at END, statement_timestamp() + @max_age(found)),
         CASE WHEN found.is_early THEN 'scheduled' ELSE 'pending' END::job_status,
         @priority_worth(found.queue_name),
         @redriven_key(found),

@@ -168,6 +168,7 @@ class InlineWorker(Worker):
             signals.attempt_lost.send_robust(Reaper, attempt=attempt)
         Expirer.report(expire_jobs(connection, limit=_ALL, now=now))
         Expirer.report(expire_retries(connection, limit=_ALL))
+        expire_retries(connection, limit=_ALL, events=True)
         sweep_children(connection, limit=_ALL)
         end_pauses(connection)
         stage_jobs(connection, limit=_ALL, now=now)

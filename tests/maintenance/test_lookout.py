@@ -67,7 +67,7 @@ def test_work_that_only_waits_costs_one_statement_per_tick(ticks):
     sent = min((ticks.run(60) for _ in range(4)), key=lambda one: one.total())
 
     assert sent.pop("find_maintenance_work") == 60
-    assert sent.pop("expire_retries", 0) <= sent["expire_jobs"]
+    assert sent.pop("expire_retries", 0) <= 2 * sent["expire_jobs"]
     assert sent.total() <= 65, sent
     assert not sent.keys() & {"review_waits", "list_blocked_gates", "stage_jobs", "read_epochs"}
 

@@ -8,10 +8,11 @@ import pytest
 
 from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
+from django_pgjobs.states import MAX_AGE, TRANSITIONS, JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs, reschedule_jobs
 from django_pgjobs.store.breakers import release_held_jobs
 from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.expiry import expire_retries
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.gates.dependencies import hold_dependents
 from django_pgjobs.store.redrives import redrive_jobs
@@ -90,6 +91,11 @@ def put_off_in_group(attempt):
     return way
 
 
+def outlive(connection, job):
+    ActiveJob.objects.update(meta={"data": {MAX_AGE: 60}}, expires_at=job.created_at)
+    expire_retries(connection, limit=1, events=True)
+
+
 def ending(outcome, **values):
     return lambda connection, job: end(connection, job, outcome, **values)
 
@@ -140,7 +146,8 @@ WAYS = {
         for status in ("scheduled", "failed", "retryable", "pending")
     },
     **{
-        (status, "cancelled"): [cancel]
+        (status, target): [way]
+        for target, way in (("cancelled", cancel), ("dead", outlive))
         for status in ("scheduled", "failed", "retryable", "blocked", "pending")
     },
 }

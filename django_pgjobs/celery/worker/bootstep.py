@@ -14,6 +14,7 @@ from ...alerts.watcher import alert_threads, watchers_of
 from ...conf import PgJobsSettings, get_settings
 from ...management.preflight import wait_for_schemas
 from ...management.worker_process import maintenance_threads
+from ...producer.guards.mistakes import is_test_run
 from ...sentry import protect_process
 from ...worker.forks import isolate_forks
 from ...worker.monkey_patches import adapt_to_patches
@@ -22,7 +23,6 @@ from ...worker.startup_checks import StartupChecks
 from ...worker.worker import StopReason
 from .. import internals
 from ..broker.options import TransportOptions
-from ..connections import is_test_run
 from ..loading import SCHEME
 from ..moving.checks import list_option_problems, list_task_problems, log_problems
 from ..transport import BrokerUnavailable

@@ -86,6 +86,9 @@ class Breaker:
         key = shared_key(arguments, self.by, tenant_id=tenant_id if self.per_tenant else None)
         return f"{self.name}/{key}"
 
+    def _is_customer(self, name: str) -> bool:
+        return False
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryBudget:

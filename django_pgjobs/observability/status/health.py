@@ -15,7 +15,7 @@ import psycopg
 from ...conf import PgJobsSettings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...policies import ON_TIME
-from ...schema.gate_names import LIMIT
+from ...schema.gate_names import BREAKER, LIMIT
 from ...store.breakers import BreakerState, read_breakers
 from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState, read_database_state
@@ -176,6 +176,7 @@ class Symptoms:
         latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
         late = filter(is_late, backlog.blocked)
         gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
+        breakers = [one for one in self.breakers if BREAKER + one.name not in backlog.excused]
         problems = [
             *problems_of_queues(self.queues, self.vitals, gated),
             *(
@@ -190,7 +191,7 @@ class Symptoms:
             *problems_of_shutdowns(backlog.failures),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *map(unsynced_schedules_problem, self.unsynced),
-            *problems_of_breakers(self.breakers, self.held, backlog.failures),
+            *problems_of_breakers(breakers, self.held, backlog.failures),
             *problems_of_partitions(self.strays, self.vitals, self.database),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
@@ -273,6 +274,8 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
     """Return the data from which problems are derived, read in one transaction."""
     with read_only(connection):
         defaults, now = measure_defaults(connection), read_now(connection)
+        # There can be many per-key breakers, so leave out the closed ones.
+        shown = [b for b in read_breakers(connection) if not b.keyed_by or b.state != "closed"]
         return Symptoms(
             queues=read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
@@ -283,12 +286,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             },
             late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
             unsynced=list_unsynced_schedules(connection, lost_after=settings.lease_duration),
-            # There can be many per-key breakers, so leave out the closed ones.
-            breakers=[
-                breaker
-                for breaker in read_breakers(connection)
-                if breaker.keyed_by is None or breaker.state != "closed"
-            ],
+            breakers=shown,
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=_read_dead_jobs(connection),
             refused=list_refused_jobs(
@@ -303,7 +301,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
-            backlog=read_backlog(connection, now, settings.expected_waits),
+            backlog=read_backlog(connection, now, settings.expected_waits, shown),
             losses=read_losses(connection, now, settings.expected_cancellations),
             stalled=read_stalls(connection, now, settings.expected_waits),
             pauses=read_job_pauses(connection),

@@ -17,8 +17,9 @@ from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
-from ...schema.gate_names import BATCH, JOB, LIMIT
-from ...states import JobStatus
+from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT
+from ...states import EVENT_JOBS, JobStatus
+from ...store.breakers import BreakerState
 from ...store.execute import Executor
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit, list_exhausted_limits
@@ -53,6 +54,9 @@ _STREAK: Final = 5
 _LONG_STREAK: Final = 100
 _STREAK_FOR: Final = timedelta(minutes=1)
 
+#: If this many receivers have gone down since the last delivery, the fault is probably the site's.
+_RECEIVERS: Final = 3
+
 
 @dataclass(frozen=True, kw_only=True)
 class Backlog:
@@ -65,6 +69,7 @@ class Backlog:
         exhausted: the limits that jobs have recently reported as exhausted.
         usual: by name, the usual run times of the jobs in ``runs``.
         missing: the names that schedules enqueue, and that no job has.
+        excused: the gates of the open breakers that are only a customer's problem.
     """
 
     blocked: list[stuck.BlockedJobs] = field(default_factory=list)
@@ -77,12 +82,15 @@ class Backlog:
     batches: list[stuck.QuietBatch] = field(default_factory=list)
     skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
     missing: list[stuck.ScheduledName] = field(default_factory=list)
+    excused: Collection[str] = ()
 
 
-def read_backlog(connection: Executor, now: datetime, expected_waits: Collection[str]) -> Backlog:
+def read_backlog(
+    connection: Executor, now: datetime, expected_waits: Collection[str], shown: list[BreakerState]
+) -> Backlog:
     """Read the backlog. The number of rows read is bounded, however many jobs there are."""
-    since = now - RECENT
-    blocked = read_blocked(connection)
+    since, excused = now - RECENT, _find_excused(connection, shown)
+    blocked = [one for one in read_blocked(connection) if one.gate not in excused]
     runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
@@ -110,7 +118,18 @@ def read_backlog(connection: Executor, now: datetime, expected_waits: Collection
         batches=batches,
         skipped=skipped,
         missing=[one for one in scheduled if _is_missing(one.job_name, failures)],
+        excused=excused,
     )
+
+
+def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:
+    outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
+    down = [one for one in breakers if outbox and outbox._is_customer(one.name)]  # noqa: SLF001
+    if ages := sorted(one.changed_for for one in down)[_RECEIVERS - 1 :]:
+        within = min(ages[0], USUAL_WITHIN)
+        if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
+            return set()
+    return {BREAKER + one.name for one in down}
 
 
 def read_blocked(

@@ -277,7 +277,7 @@ SELECT clock_timestamp() AS now,
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- For jobs that have started before, see expire_retries.
+-- For jobs that have started before, and events with a max_age, see expire_retries.
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -289,7 +289,7 @@ WITH expired AS MATERIALIZED (
         AND jobs_active.status <> 'running'
         -- The conditions above select the range of the index. Without CASE and statistics, the planner
         -- assumes that few rows in it have expired, and chooses a sort.
-        AND CASE WHEN @has_expired(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp())) THEN true END
+        AND CASE WHEN @has_expired(jobs_active, coalesce(%(now)s::timestamptz, statement_timestamp())) THEN @max_age(jobs_active) IS NULL END
     ORDER BY jobs_active.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED

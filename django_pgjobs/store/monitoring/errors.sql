@@ -16,6 +16,7 @@ WITH recent AS NOT MATERIALIZED (
     WHERE jobs_completed.status = 'dead'
         AND jobs_completed.completed_at > %(since)s::timestamptz
         AND @is_of_tenants(jobs_completed)
+        AND NOT @is_customers_matter(jobs_completed)
 ),
 unread AS MATERIALIZED (
     SELECT recent.id FROM recent ORDER BY recent.id DESC LIMIT 1 OFFSET %(most)s::integer

@@ -66,10 +66,10 @@ CROSS JOIN LATERAL (
         min(job.id) AS job_id,
         min(job.scheduled_at) AS due_at
     FROM (
-        SELECT first.id, first.queue_name, first.tenant_id, first.scheduled_at, count(*) OVER () AS read
+        SELECT first.id, first.queue_name, first.tenant_id, first.scheduled_at, first.meta, count(*) OVER () AS read
         FROM (
             -- In this order, the jobs that were enqueued first come first, whatever their tenant and priority.
-            SELECT jobs_active.id, jobs_active.queue_name, jobs_active.tenant_id, jobs_active.scheduled_at
+            SELECT jobs_active.id, jobs_active.queue_name, jobs_active.tenant_id, jobs_active.scheduled_at, jobs_active.meta
             FROM jobs_active
             WHERE jobs_active.held_by = gates.gate
             ORDER BY jobs_active.max_attempts = 1, jobs_active.claims, jobs_active.id
@@ -78,6 +78,7 @@ CROSS JOIN LATERAL (
     ) AS job
     WHERE job.scheduled_at <= statement_timestamp()
         AND @is_of_tenants(job)
+        AND NOT (starts_with(gates.gate, @GROUP_GATE) AND @is_customers_matter(job))
     GROUP BY job.queue_name
 ) AS part
 LEFT JOIN queue_config ON queue_config.queue_name = part.queue_name
@@ -273,6 +274,7 @@ grouped AS MATERIALIZED (
             AND jobs_active.generation = attempt.generation
             AND jobs_active.attempt - (jobs_active.status = 'running')::integer = attempt.attempt
             AND jobs_active.status <> 'retryable'
+            AND NOT @is_customers_matter(jobs_active)
             AND attempt.outcome IN ('failed', 'timeout', 'lost')
         LIMIT 1
     ) AS job ON true

@@ -18,6 +18,7 @@ FROM (
     SELECT ended.queue_name, ended.job_name, ended.tenant_id, ended.completed_at, @end_columns(ended)
     FROM jobs_completed AS ended
     WHERE ended.fingerprint = @expired()
+        AND ended.status = 'cancelled'
         AND ended.completed_at > %(since)s::timestamptz
         AND @is_of_tenants(ended)
     ORDER BY ended.id DESC

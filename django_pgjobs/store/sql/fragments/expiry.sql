@@ -6,6 +6,9 @@
 -- The mark ends with the job's next claim.
 (@has_expired(@job, @time) OR (@job.expires_at <= @time AND @job.meta -> 'expiring_claim' = to_jsonb(@job.claims)) IS TRUE)
 
+-- max_age(job): how long an outbox event may wait before it is dead; null for other jobs. It sets expires_at.
+make_interval(secs => (@job.meta #>> '{data,pgjobs_max_age}')::float8)
+
 -- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
 'expired'
 
@@ -30,7 +33,7 @@
 (
     @job.expires_at <= @time
     AND CASE
-        WHEN @job.started_at IS NULL OR @is_superseded(@job) THEN false
+        WHEN @job.started_at IS NULL OR @is_superseded(@job) OR @max_age(@job) IS NOT NULL THEN false
         WHEN (SELECT saved.cursor IS NOT NULL FROM job_cursors AS saved WHERE saved.job_id = @job.id) THEN false
         WHEN (
             SELECT true FROM pgjobs_steps AS step
@@ -50,7 +53,7 @@ finished AS (
     WHERE jobs_active.id = ANY (ARRAY(SELECT expired.id FROM expired))
         AND jobs_active.status <> 'running'
     RETURNING @kept_columns(jobs_active),
-        'cancelled' AS status,
+        CASE WHEN @max_age(jobs_active) IS NULL THEN 'cancelled' ELSE 'dead' END AS status,
         @time AS finished_at,
         @error_class AS error_class,
         @error_message AS error_message,

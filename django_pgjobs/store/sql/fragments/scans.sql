@@ -19,6 +19,9 @@
 -- is_of_tenants(row): whether a row belongs to one of `tenants`, or that is null.
 (%(tenants)s::bigint[] IS NULL OR @row.tenant_id = ANY (%(tenants)s::bigint[]))
 
+-- is_customers_matter(job): whether a job is a customer's webhook, which only a report on `tenants` includes.
+(%(tenants)s::bigint[] IS NULL AND @job.meta #> '{data,pgjobs_for_customer}' IS NOT NULL)
+
 -- latest_errors(fingerprint): the clauses that read the attempts with an error that match a filter, newest first.
 FROM job_attempts
 WHERE job_attempts.fingerprint = @fingerprint
