@@ -30,8 +30,8 @@ INSTALLED_APPS = [
     "django.contrib.sessions",
     "django.contrib.messages",
     "django.contrib.staticfiles",
-    "example_project.shop",
     "django_pgjobs",
+    "example_project.shop",
 ]
 
 MIDDLEWARE = [

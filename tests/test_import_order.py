@@ -8,7 +8,7 @@ from tests.test_apps import JOBS, SETTINGS, SHOW, run  # noqa: F401
 
 pytestmark = pytest.mark.process
 
-# Ours before the project's app, and another app that is ready even later.
+# Ours before the project's app, as in the README, and another app that is ready even later.
 OURS_FIRST = f"""{SETTINGS}
     INSTALLED_APPS = ["django_pgjobs", "shop", "django.contrib.auth",
                       "django.contrib.contenttypes"]

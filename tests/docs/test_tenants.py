@@ -15,11 +15,12 @@ SETTINGS = """
 DATABASES = {"default": {
     "ENGINE": "django_tenants.postgresql_backend", "CONN_MAX_AGE": None, "NAME": "tenants"}}
 DATABASE_ROUTERS = ["django_tenants.routers.TenantSyncRouter"]
-SHARED_APPS = ["django_tenants", "customers", *INSTALLED_APPS, "django_pgjobs"]
+SHARED_APPS = ["django_tenants", *INSTALLED_APPS, "django_pgjobs", "customers"]
 TENANT_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "shop"]
 INSTALLED_APPS = [*SHARED_APPS, "shop"]
 TENANT_MODEL = "customers.Customer"
 TENANT_DOMAIN_MODEL = "customers.Domain"
+PGJOBS = {}
 """
 
 CUSTOMERS = """

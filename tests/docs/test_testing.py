@@ -14,7 +14,7 @@ from .blocks import DOCS, blocks_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PAGES = ("start/tutorial.md", "guide/testing.md")
+PAGES = ("start/tutorial.md", "guide/testing.md", "reference/testing.md")
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Free retries: count the retries that use no attempt, to limit them or to slow them down.
 
 The counts are in the job's meta, by cause. A handler's snooze, a wait or a redrive clears them.
-docs/guide/retries.md lists every such retry.
+docs/reference/retries.md lists every such retry.
 """
 
 from __future__ import annotations
