@@ -33,6 +33,10 @@ PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts
 README = DOCS.parent / "README.md"
 
 
+def name_of(page):
+    return str(page.relative_to(DOCS.parent))
+
+
 def reference(name):
     return (DOCS / "reference" / f"{name}.md").read_text(encoding="utf-8")
 
@@ -224,7 +228,7 @@ def test_the_docs_name_no_internal_module():
     assert [name for page in pages for name in internal.findall(page.read_text("utf-8"))] == []
 
 
-@pytest.mark.parametrize("page", [*PAGES, README], ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", [*PAGES, README], ids=name_of)
 def test_the_files_that_a_page_refers_to_exist(page):
     text = page.read_text(encoding="utf-8")
     targets = re.findall(r"\]\((?!https?:)([^)#\s]+)[^)]*\)", text)
@@ -239,7 +243,7 @@ def test_pages_are_plain_markdown():
     assert [(p.name, one) for p in PAGES for one in markup.findall(p.read_text("utf-8"))] == []
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", PAGES, ids=name_of)
 def test_the_index_leads_to_each_page(page):
     index = DOCS / "index.md"
 
