@@ -1,7 +1,8 @@
 """Debounce: an enqueue updates the arguments and start time of a waiting job with the same key.
 
 It never waits for another transaction. If the waiting job is locked, a second job is inserted, so
-there may be an extra run but never a missed one.
+there may be an extra run but never a missed one. The statement ``replace_jobs`` computes the new
+start time, in ``store/replacement.sql``.
 """
 
 from __future__ import annotations
