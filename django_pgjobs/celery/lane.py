@@ -40,7 +40,7 @@ from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.jobs import PreparedJob
 from ..producer.routing import on_common_shard
-from ..schema.job_columns import ENQUEUED, fields_of
+from ..schema.job_columns import ENQUEUED, LINKED, fields_of
 from ..store.enqueue import NewJob
 
 logger = logging.getLogger("django_pgjobs")
@@ -123,7 +123,7 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
         .filter(pk=context.id)
         .annotate(queue=F("queue_name"))
     )
-    row: Any = rows.values(*fields_of(ENQUEUED), "expires_at", "batch_id").first()
+    row: Any = rows.values(*fields_of(ENQUEUED), *fields_of(LINKED), "expires_at").first()
     if row is None:
         return None
     # Each delivery of a message gets a new id.

@@ -16,8 +16,11 @@ class Path(Flag):
 
     #: From ``using()``, or else from ``@job``, to the ``NewJob``.
     DECLARED = auto()
-    #: From a ``NewJob`` to its row.
+    #: From a ``NewJob`` to its row, by every insert. Not for a new column: producers would need
+    #: the migration and new grants before they could enqueue any job.
     ENQUEUED = auto()
+    #: From a ``NewJob`` to its row, by a statement in ``link_jobs``, only for jobs that set it.
+    LINKED = auto()
     #: From a schedule's ``Firing`` to the row of its job.
     FIRED = auto()
     #: From the row to a ``ClaimedJob``, whose fields are in the order of this list.
@@ -36,14 +39,16 @@ class Path(Flag):
     INHERITED = auto()
 
 
-DECLARED, ENQUEUED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLONED, INHERITED = Path
+DECLARED, ENQUEUED, LINKED, FIRED, CLAIMED, CONTEXT, KEPT, REDRIVEN, MOVED, CLONED, INHERITED = (
+    Path
+)
 
 #: The job has the same value wherever its row is.
 LASTING: Final = KEPT | REDRIVEN | MOVED
 #: A value that the producer gives to the worker.
 GIVEN: Final = ENQUEUED | CLAIMED | LASTING
-#: An option of both ``@job`` and ``using()``.
-OPTION: Final = GIVEN | DECLARED | FIRED | CONTEXT
+#: An option of both ``@job`` and ``using()``. It is also either ``ENQUEUED`` or ``LINKED``.
+OPTION: Final = DECLARED | FIRED | CLAIMED | CONTEXT | LASTING
 
 
 class Column(NamedTuple):
@@ -75,13 +80,13 @@ COLUMNS: Final = (
     Column("id", "bigint", CLAIMED | LASTING),
     Column("job_name", "text", GIVEN, is_name=True),
     Column("tenant_id", "bigint", GIVEN | CONTEXT | CLONED | INHERITED, option="tenant"),
-    Column("queue_name", "text", OPTION | CLONED, option="queue", is_name=True),
-    Column("priority", "smallint", OPTION | CLONED, option="priority"),
+    Column("queue_name", "text", OPTION | ENQUEUED | CLONED, option="queue", is_name=True),
+    Column("priority", "smallint", OPTION | ENQUEUED | CLONED, option="priority"),
     Column("claim_order", "bigint", CLAIMED),
     Column("fence_token", "bigint", CLAIMED | KEPT),
     Column("attempt", "integer", CLAIMED | CONTEXT | KEPT | MOVED),
     # Not cloned: a rename or a worker may have overwritten the number that was asked for.
-    Column("max_attempts", "integer", OPTION, option="max_attempts"),
+    Column("max_attempts", "integer", OPTION | ENQUEUED, option="max_attempts"),
     Column("claims", "integer", CLAIMED | CONTEXT | LASTING),
     Column("payload", "jsonb", GIVEN),
     Column("payload_version", "smallint", GIVEN | CONTEXT),
@@ -91,7 +96,7 @@ COLUMNS: Final = (
     Column("group_key", "text", GIVEN | FIRED | CLONED, option="group"),
     # A redrive and a move first check that the key is free.
     Column("idempotency_key", "text", ENQUEUED | FIRED | KEPT, option="idempotency_key"),
-    Column("batch_id", "bigint", LASTING, option="batch"),
+    Column("batch_id", "bigint", LINKED | LASTING, option="batch"),
     Column("created_at", "timestamptz", LASTING),
     Column("scheduled_at", "timestamptz", KEPT | MOVED),
     Column("expires_at", "timestamptz", KEPT | MOVED),

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
 
-from ..schema.job_columns import ENQUEUED, fields_of
+from ..schema.job_columns import ENQUEUED, LINKED, fields_of
 from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
 
@@ -121,7 +121,7 @@ class NewJob:
     @property
     def is_linked(self) -> bool:
         """True if other statements have to follow that of the job itself."""
-        return bool(self.batch_id or self.dependencies)
+        return bool(_links_of(self) != _NO_LINKS)
 
     @property
     def is_plain(self) -> bool:
@@ -130,7 +130,10 @@ class NewJob:
 
 
 _options_of: Final = attrgetter(*(name for name in WRITTEN if name not in _PLAIN))
-_NO_OPTIONS: Final = _options_of(NewJob("", "", 0, 0, "", 1, 1))
+_links_of: Final = attrgetter(*fields_of(LINKED), "dependencies")
+_BARE: Final = NewJob("", "", 0, 0, "", 1, 1)
+_NO_OPTIONS: Final = _options_of(_BARE)
+_NO_LINKS: Final = _links_of(_BARE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -180,7 +180,7 @@ def test_a_pasted_url_with_two_values_for_a_field_is_rejected(operator):
 
 
 def test_a_projects_own_field_may_have_two_values(admin_client):
-    assert admin_client.get(url("activejob"), {"region": [1, 2]}).status_code == 200
+    assert admin_client.get(url("activejob"), {"branch": [1, 2]}).status_code == 200
 
 
 def test_the_fields_of_every_form_are_checked_for_repeats():

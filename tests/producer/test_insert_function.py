@@ -11,6 +11,7 @@ from django.db import ProgrammingError, connection, transaction
 from django_pgjobs import enqueue_many
 from django_pgjobs.migrations._sql import FOLDER, read_sql, run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
+from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
@@ -95,9 +96,10 @@ def test_a_producer_can_enqueue_on_the_schema_of_the_last_release():
 
     noop.enqueue()
     enqueue_many([noop.prepare()] * 2)
+    enqueue_many([noop.prepare()] * COPY_FROM)
     check_grouped_enqueue()
 
-    assert query("SELECT count(*) FROM jobs_active") == [(4,)]
+    assert query("SELECT count(*) FROM jobs_active") == [(4 + COPY_FROM,)]
 
 
 def test_a_projects_own_job_key_is_left_alone():

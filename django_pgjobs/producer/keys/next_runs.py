@@ -74,7 +74,9 @@ def may_repeat_caller(job: NewJob, definition: JobDefinition) -> bool:
     if (caller := running_job()) is None or caller.name not in definition.names:
         return False
     policy = job.key_policy
-    if job.is_linked or not (policy or definition.atomic) or _defers_itself(definition):
+    if job.batch_id or job.dependencies:
+        return False
+    if not (policy or definition.atomic) or _defers_itself(definition):
         return False
     # A row that names the time of its next run asks for that run.
     if job.scheduled_at and job.scheduled_at > datetime.now(UTC):
