@@ -88,7 +88,7 @@ class Lane:
 @pytest.fixture
 def lane(broker, processes, settings, tmp_path, monkeypatch):  # noqa: F811
     name = f"shop_{uuid4().hex}"
-    blocks = blocks_of(DOCS / "operate" / "scaling.md")
+    blocks = blocks_of(DOCS / "reference" / "fast-lane.md")
     (code,) = [block.code for block in blocks if "app = Celery" in block.code]
     (tmp_path / f"{name}.py").write_text(code)
     monkeypatch.syspath_prepend(tmp_path)

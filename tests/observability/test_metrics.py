@@ -294,7 +294,7 @@ def test_the_view_of_the_documentation(connection):
 
 
 def test_the_documentation_names_each_metric_with_its_labels():
-    lines = PAGE.read_text(encoding="utf-8").splitlines()
+    lines = (DOCS / "reference" / "metrics.md").read_text(encoding="utf-8").splitlines()
     rows = [line.split(" | ") for line in lines if line.startswith("| `pgjobs_")]
 
     described = {row[0].strip("| `"): re.findall(r"`(\w+)`", row[1]) for row in rows}
