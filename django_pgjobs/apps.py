@@ -68,17 +68,20 @@ class PgJobsConfig(AppConfig):
             discovery.import_job_modules_last(self, settings.job_modules)
         if settings.outbox:
             from .outbox import jobs  # noqa: F401, PLC0415
+        if settings.email_options:
+            # This declares the limits.
+            from . import mail  # noqa: F401, PLC0415
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
 
 
 def _find_email_job(name: str) -> JobDefinition | None:
     """Load it on demand, so that queued email is delivered even after a change of backend."""
-    if name != "django_pgjobs.mail.send_email":
+    if not name.startswith("django_pgjobs.mail."):
         return None
-    from .mail import send_email  # noqa: PLC0415
+    from .mail.delivery import send_bulk_email, send_email  # noqa: PLC0415
 
-    return send_email.definition
+    return {one.name: one.definition for one in (send_email, send_bulk_email)}.get(name)
 
 
 def _uses_tasks() -> bool:

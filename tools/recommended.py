@@ -11,4 +11,5 @@ RECOMMENDED: Final[Mapping[str, Any]] = {
     "READ_FROM_PRIMARY": True,
     "ISOLATE_COMMANDS": True,
     "WEBHOOK_MAX_EVENT_AGE": "3 days",
+    "DETECT_BULK_EMAIL": True,
 }

@@ -240,6 +240,10 @@ class PgJobsSettings:
     email_backend: str = "django.core.mail.backends.smtp.EmailBackend"
     #: The queue for email. None uses ``DEFAULT_QUEUE``.
     email_queue: str | None = None
+    #: Job options and limits for all email, such as ``{"expires": "1 day"}``.
+    email_options: Mapping[str, Any] | None = None
+    #: Whether a call that sends more than ten messages, as ``send_mass_mail()`` may, is bulk mail.
+    detect_bulk_email: bool = False
     #: Addresses that get an email when a problem begins and when it ends.
     alert_emails: tuple[str, ...] = ()
     #: URL of a Slack-compatible webhook that gets the same alerts.

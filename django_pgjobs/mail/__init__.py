@@ -4,5 +4,6 @@ from __future__ import annotations
 
 from .backend import EmailBackend
 from .delivery import MessageRejected, send_email
+from .options import email_options
 
-__all__ = ["EmailBackend", "MessageRejected", "send_email"]
+__all__ = ["EmailBackend", "MessageRejected", "email_options", "send_email"]

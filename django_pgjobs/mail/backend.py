@@ -7,28 +7,34 @@ import inspect
 import logging
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from contextvars import copy_context
+from copy import copy
 from traceback import walk_stack
-from typing import Any
+from typing import Any, Final
 
 from django.conf import settings
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperation
-from django.core.mail import EmailMessage
+from django.core.mail import EmailAlternative, EmailMessage
 from django.core.mail.backends import smtp
 from django.core.mail.backends.base import BaseEmailBackend
 from django.db import Error as DatabaseError
 from django.db import connections, transaction
+from django.utils.encoding import force_str
 from django.views.decorators.debug import sensitive_variables
 
 from .. import PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
-from .delivery import create_backend, send_email
-from .serialization import StoredMessage, serialize
+from .delivery import create_backend, send_bulk_email, send_email
+from .options import options_of
+from .serialization import StoredMessage, check_size, serialize
 
 logger = logging.getLogger("django_pgjobs")
+
+#: A call with more messages than this sends bulk mail.
+_FEW: Final = 10
 
 
 class EmailBackend(BaseEmailBackend):
@@ -79,7 +85,7 @@ class EmailBackend(BaseEmailBackend):
 
     def _enqueue(self, messages: list[EmailMessage], backend: Any) -> int:
         try:
-            jobs = [self._prepare(message, backend) for message in messages]
+            jobs = [self._prepare(one, backend, len(messages)) for one in messages]
             try:
                 self._insert(jobs)
             except SynchronousOnlyOperation:
@@ -100,15 +106,21 @@ class EmailBackend(BaseEmailBackend):
         with transaction.atomic(get_settings().database) if self.fail_silently else nullcontext():
             enqueue_many(jobs)
 
-    def _prepare(self, message: EmailMessage, backend: Any) -> PreparedJob:
-        mime = _render(message, backend)
+    def _prepare(self, message: EmailMessage, backend: Any, count: int) -> PreparedJob:
+        is_bulk, options = options_of(message, is_one_of_many=count > _FEW)
+        # django-sendgrid-v5 reads these objects.
+        is_sendgrid = any(one.__name__ == "SendgridBackend" for one in type(backend).__mro__)
+        needed = ("personalizations", "mail_settings", "tracking_settings") if is_sendgrid else ()
         try:
-            return send_email.using(queue=get_settings().email_queue).prepare(
+            check_size(message, get_settings().max_stored_payload_bytes)
+            mime = _render(message, backend)
+            request = (send_bulk_email if is_bulk else send_email).using(**options)
+            return request.prepare(
                 recipients=[str(one) for one in message.recipients()],
                 senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
                 message_id=str(mime.get("Message-ID", "")),
                 mailer=self._using,
-                content=serialize(message, mime.as_bytes()),
+                content=serialize(message, mime.as_bytes(), needed),
             )
         except PayloadTooLarge as error:
             raise PayloadTooLarge(
@@ -123,7 +135,13 @@ class EmailBackend(BaseEmailBackend):
 def _render(message: Any, backend: Any) -> Any:
     """Render a message as the backend would, with its ValueError for a bad header or address."""
     if not isinstance(backend, smtp.EmailBackend):
-        return message.message()
+        with suppress(TypeError, KeyError, AttributeError):
+            return message.message()
+        # An API backend also accepts lazy text and numeric headers.
+        plain, parts = copy(message), getattr(message, "alternatives", ())
+        plain.extra_headers = {name: str(one) for name, one in message.extra_headers.items()}
+        plain.alternatives = [EmailAlternative(force_str(text), kind) for text, kind in parts]
+        return plain.message()
     addresses = message.from_email, *message.recipients()
     if (prepare := getattr(backend, "prep_address", None)) is None:
         # Django 5.2.

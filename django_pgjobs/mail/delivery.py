@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import smtplib
-from contextlib import suppress
 from datetime import timedelta
-from typing import Any, Final
+from email.utils import parseaddr
+from functools import partial
+from typing import Any, Final, NoReturn
 
 import django
 from django.conf import settings
@@ -16,10 +18,14 @@ from django.db.models import Func
 from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
 
-from .. import Backoff, Cancel, JobContext, job
+from .. import Backoff, Cancel, JobContext, Retry, job
 from ..conf import get_settings
-from ..models import ActiveJob
+from ..models import ActiveJob, JobAttempt
+from .options import read_limits
 from .serialization import StoredMessage
+from .smtp import Session
+
+logger = logging.getLogger("django_pgjobs")
 
 #: In seconds. By default, Django waits forever for a server that doesn't answer.
 _SMTP_TIMEOUT: Final = 60
@@ -34,6 +40,10 @@ _DELIVERED: Final = "delivered"
 
 class MessageRejected(Exception):
     """The mail server or the backend has permanently refused an email, so it isn't retried."""
+
+
+class Unanswered(Retry):
+    """The provider got an email without confirming it, so a retry may deliver a duplicate."""
 
 
 def create_backend(mailer: str | None, **options: Any) -> Any:
@@ -56,11 +66,11 @@ def create_backend(mailer: str | None, **options: Any) -> Any:
     return backend
 
 
-@job(
-    name="django_pgjobs.mail.send_email",
+_email_job: Final = partial(
+    job,
     max_attempts=60,
     backoff=Backoff(base=timedelta(seconds=2), cap=timedelta(hours=1)),
-    timeout=timedelta(minutes=10),
+    timeout=timedelta(minutes=15),
     discard_on=MessageRejected,
     encrypt=True if get_settings().encryption_keys else None,
     redact=["content"],
@@ -68,6 +78,9 @@ def create_backend(mailer: str | None, **options: Any) -> Any:
     # At the DEBUG level, an HTTP client logs what it sends.
     keep_logs="none",
 )
+
+
+@_email_job(name="django_pgjobs.mail.send_email", limits=read_limits("limits"))
 @sensitive_variables()
 def send_email(
     context: JobContext,
@@ -79,60 +92,112 @@ def send_email(
     content: str | None = None,
 ) -> None:
     """Deliver a queued email, and delete its content. The addresses are for search and erasure."""
-    if (reached := context.cursor) != _DELIVERED:
+    if not (is_sent := (reached := context.cursor) == _DELIVERED):
         if content is None:
-            raise Cancel("This email was already delivered, and its content deleted.")
-        _deliver(context, StoredMessage(content), create_backend(mailer), reached or [])
-        context.save_cursor(_DELIVERED)
+            raise Cancel("This email was already delivered or skipped, and its content deleted.")
+        (session := Session(create_backend(mailer), reached or [])).reuse()
+        is_sent = _deliver(context, content, session)
     row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
     row.update(payload=Func("payload", template="%(expressions)s - 'content'"))
+    if not is_sent:
+        raise Cancel("The backend skipped this email on purpose.")
 
 
-def _deliver(
-    context: JobContext, message: StoredMessage, backend: Any, reached: list[str]
-) -> None:
+#: With its own name, bulk mail takes turns with other mail and jobs. Neither waits for the other.
+send_bulk_email: Final = _email_job(
+    name="django_pgjobs.mail.send_bulk_email", limits=read_limits("limits", "bulk_limits")
+)(send_email.definition.function)
+
+
+def _deliver(context: JobContext, content: str, session: Session) -> bool:
+    """Return True if the message was accepted, or False if the backend skipped it."""
+    message, backend, error, count = StoredMessage(content), session.backend, None, 0
+    backend.fail_silently, reached = False, list(session.reached)
     try:
         # An error here says nothing about the message, so it is always retried.
-        backend.open()
-        if isinstance(client := getattr(backend, "connection", None), smtplib.SMTP):
-            _track_recipients(context, client, reached)
+        _open(session, message)
         try:
             count = backend.send_messages([message])
-        except Exception as error:
-            if _is_permanent(error):
-                raise MessageRejected(f"{type(error).__name__}: {error}") from error
-            raise
-        if count == 0:
-            raise MessageRejected(f"{type(backend).__module__} sent nothing, and gave no reason.")
+        except Exception as caught:
+            error = caught
     finally:
-        # A failure at QUIT must not send the message again.
-        with suppress(Exception):
-            backend.close()
+        # Even a timeout or a shutdown must not lose what the provider has accepted.
+        session.end()
+        accepted, refused = _read_statuses(message, backend)
+        is_sent = not refused and bool(session.is_accepted or accepted or count != 0)
+        if is_sent or session.reached + accepted != reached:
+            context.save_cursor(_DELIVERED if is_sent else session.reached + accepted)
+    if refused:
+        raise MessageRejected(f"The provider refused these recipients: {refused}") from error
+    # A server may close a connection while it is idle, or take no more messages on it.
+    is_stale = isinstance(error, smtplib.SMTPServerDisconnected | smtplib.SMTPSenderRefused)
+    if error and is_sent:
+        logger.error("An email was sent, but then its backend raised an error.", exc_info=error)
+    elif is_stale and session.is_reused and not session.is_unanswered:
+        return _deliver(context, content, Session(backend, session.reached))
+    elif error:
+        _fail(context, error, may_be_sent=session.is_unanswered or _is_unanswered(message, error))
+    # Anymail returns 0 after AnymailCancelSend, and a blacklist leaves no recipient.
+    elif (
+        not is_sent and message.recipients() and "anymail." not in backend.send_messages.__module__
+    ):
+        raise MessageRejected(f"{type(backend).__module__} sent nothing, and gave no reason.")
+    return is_sent
 
 
-def _track_recipients(context: JobContext, client: Any, reached: list[str]) -> None:
-    """Fail if only some recipients are refused, which Django ignores, and retry only those."""
-    sendmail = client.sendmail
+def _open(session: Session, message: StoredMessage) -> None:
+    session.backend.open()
+    if isinstance(client := getattr(session.backend, "connection", None), smtplib.SMTP):
+        session.watch(client)
+    # An API has no envelope, so those who have the message are removed from its fields.
+    elif reached := {one.lower() for one in session.reached}:
+        for field in (message.to, message.cc, message.bcc):
+            field[:] = [one for one in field if parseaddr(one)[1].lower() not in reached]
 
-    def send_to_rest(sender: str, addresses: list[str], *args: Any, **kwargs: Any) -> Any:
-        every = [addresses] if isinstance(addresses, str) else addresses
-        rest = [address for address in every if address not in reached]
-        if rest and (refused := sendmail(sender, rest, *args, **kwargs)):
-            context.save_cursor(reached + [one for one in rest if one not in refused])
-            raise smtplib.SMTPRecipientsRefused(refused)
-        return {}
 
-    client.sendmail = send_to_rest
+def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str]]:
+    """Return the recipients that an API has accepted, and the statuses of those it refused."""
+    # django-ses adds this entry once SES has the message.
+    if "message_id" in message.changed_headers():
+        return message.recipients(), {}
+    is_lenient = getattr(backend, "ignore_recipient_status", False)
+    bad = {"failed"} if is_lenient else {"failed", "invalid", "rejected"}
+    statuses = getattr(getattr(message, "anymail_status", None), "recipients", {})
+    refused = {address: one.status for address, one in statuses.items() if one.status in bad}
+    return [address for address in statuses if address not in refused], refused
+
+
+def _is_unanswered(message: Any, error: Exception) -> bool:
+    """Return whether an API's reply didn't arrive in time, or was an unreadable success."""
+    response = getattr(getattr(message, "anymail_status", None), "esp_response", None)
+    kinds = (*type(error).__mro__, type(error.__cause__))
+    return getattr(response, "ok", False) or any("ReadTimeout" in one.__name__ for one in kinds)
+
+
+def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoReturn:
+    text = f"{type(error).__name__}: {error}"
+    if may_be_sent:
+        text = f"The email may have arrived, but the provider didn't confirm it. {text}"
+        attempts = JobAttempt.objects.using(context.database).filter(job_id=context.id)
+        # Three copies at most. The last one waits, in case the provider has an outage.
+        if (earlier := attempts.filter(error_class__endswith=".Unanswered").count()) <= 1:
+            raise Unanswered(text, delay=timedelta(minutes=30) if earlier else None) from error
+    if may_be_sent or _is_permanent(error):
+        raise MessageRejected(text) from error
+    raise error
 
 
 def _is_permanent(error: Exception) -> bool:
-    if isinstance(error, smtplib.SMTPRecipientsRefused):
-        return all(code in _PERMANENT_SMTP for code, _ in error.recipients.values())
+    # Gmail reports its daily sending limit as 550 5.4.5.
     if isinstance(error, smtplib.SMTPSenderRefused | smtplib.SMTPDataError):
-        return error.smtp_code in _PERMANENT_SMTP
+        return error.smtp_code in _PERMANENT_SMTP and "5.4.5 " not in str(error.smtp_error)
+    if isinstance(error, smtplib.SMTPRecipientsRefused):
+        # Here, 552 means too many recipients (RFC 5321, section 4.5.3.1.10).
+        return all(code in _PERMANENT_SMTP - {552} for code, _ in error.recipients.values())
+    # Amazon SES also uses HTTP 400 for throttling, so only its code tells.
+    if isinstance(response := getattr(error, "response", None), dict) and "Error" in response:
+        return response["Error"].get("Code") in {"MessageRejected", "BadRequestException"}
     return getattr(error, "status_code", None) in _PERMANENT_HTTP or type(error).__name__ in {
-        "AnymailInvalidAddress",
-        "AnymailRecipientsRefused",
-        "AnymailSerializationError",
-        "AnymailUnsupportedFeature",
+        *("AnymailInvalidAddress", "AnymailRecipientsRefused", "AnymailSerializationError"),
+        *("AnymailUnsupportedFeature", "InvalidPayload"),
     }

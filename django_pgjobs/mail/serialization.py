@@ -19,6 +19,7 @@ from decimal import Decimal
 from email.header import Header
 from email.headerregistry import Address
 from email.mime.base import MIMEBase
+from inspect import getattr_static
 from typing import Any, Final
 from uuid import UUID
 
@@ -30,27 +31,28 @@ from django.core.mail import (
     EmailMultiAlternatives,
 )
 from django.utils import timezone
+from django.utils.encoding import force_bytes
 from django.utils.functional import Promise
 
-from ..exceptions import InvalidPayload
+from ..exceptions import InvalidPayload, PayloadTooLarge
 
 #: The attributes that Django renders.
 _RENDERED: Final = (
     *("subject", "body", "from_email", "to", "cc", "bcc", "reply_to", "extra_headers"),
     *("attachments", "alternatives", "content_subtype"),
 )
+_HEADERS: Final = {
+    "from_email": "From",
+    "to": "To",
+    "cc": "Cc",
+    "reply_to": "Reply-To",
+    "subject": "Subject",
+}
 _OF_ANYMAIL: Final = (
-    *(
-        "envelope_sender",
-        "esp_extra",
-        "metadata",
-        "send_at",
-        "tags",
-        "template_id",
-        "track_clicks",
-    ),
-    *("track_opens", "merge_data", "merge_global_data", "merge_headers", "merge_metadata"),
+    *("envelope_sender", "esp_extra", "metadata", "send_at", "tags", "template_id", "merge_data"),
+    *("track_clicks", "track_opens", "merge_global_data", "merge_headers", "merge_metadata"),
 )
+_NOT_STORED: Final = ("connection", "anymail_status", "pgjobs_options")
 _PARSERS: Final[dict[str, Any]] = {
     "datetime": datetime.fromisoformat,
     "date": date.fromisoformat,
@@ -87,8 +89,23 @@ class StoredMessage(EmailMultiAlternatives):
             EmailAttachment(*one) if isinstance(one, tuple) and len(one) == 3 else one  # noqa: PLR2004
             for one in fields["attachments"]
         ]
+        # Mail from an older release has neither of these.
+        self._dropped, self._is_custom = stored.get("dropped", ()), stored.get("is_custom")
         vars(self).update(fields)
         self._original = {name: copy(fields[name]) for name in _RENDERED}
+
+    def __getattr__(self, name: str) -> Any:
+        # An AttributeError would let the backend use a default, and send a different message.
+        is_answered = getattr(vars(self).get("anymail_status"), "status", None)
+        if name in vars(self).get("_dropped", ()) and not is_answered:
+            raise InvalidPayload(f"The backend needs the email's {name}, which isn't plain data.")
+        raise AttributeError(f"The queued email has no attribute {name!r}.")
+
+    def changed_headers(self) -> list[str]:
+        """Return the names of the headers that the backend has changed."""
+        old, new = self._original["extra_headers"], self.extra_headers
+        names = [name for name in {**old, **new} if old.get(name) != new.get(name)]
+        return names + [name for field, name in _HEADERS.items() if self._has_changed(field)]
 
     def _has_changed(self, *names: str) -> bool:
         return any(getattr(self, name) != self._original[name] for name in names)
@@ -104,29 +121,60 @@ class StoredMessage(EmailMultiAlternatives):
         if not self._has_changed(*_RENDERED):
             return stored
         changed = super().message(**options)
+        is_rewritten = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
+        # A subclass may have hidden the subject.
+        shown = _parse(self._mime, is_legacy=False).get("Subject", "").split()
+        is_rewritten |= (
+            self._has_changed("subject") and shown != str(self._original["subject"]).split()
+        )
+        # Rendering again would lose what a subclass's message() did, such as encryption.
+        if self._is_custom is not False and not is_rewritten:
+            for name in self.changed_headers():
+                del stored[name]
+                if name in changed:
+                    stored[name] = changed[name]
+            return stored
+        if self._is_custom:
+            raise InvalidPayload("The backend changed content that a subclass had rendered.")
         if stored["Message-ID"]:
             changed.replace_header("Message-ID", stored["Message-ID"].strip())
         return changed
 
 
-def serialize(message: EmailMessage, mime: bytes) -> str:
-    """Return the text for a ``StoredMessage``, or raise InvalidPayload."""
-    required, attributes = (*_RENDERED, *_OF_ANYMAIL), {}
-    for name in dict.fromkeys([*required, "encoding", *vars(message)]):
-        if name.startswith("_") or name == "connection" or not hasattr(message, name):
+def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:
+    """Return the text for a ``StoredMessage``. It must have the ``needed`` attributes."""
+    required, attributes, dropped = (*_RENDERED, *_OF_ANYMAIL, *needed), {}, []
+    of_class = [name for name in dir(type(message)) if not hasattr(EmailMultiAlternatives, name)]
+    for name in dict.fromkeys([*required, "encoding", *vars(message), *of_class]):
+        # Other properties aren't evaluated. A class, such as Anymail's UNSET, counts as missing.
+        value = (getattr if name in required else getattr_static)(message, name, type)
+        if name.startswith("_") or name in _NOT_STORED or isinstance(value, type):
             continue
-        value = getattr(message, name)
         try:
             attributes[name] = _encode(_aware(value) if name == "send_at" else value, mime)
         except (TypeError, RecursionError) as error:
-            # Others are a subclass's own, such as the request. Anymail's UNSET is a class.
-            if name in required and not isinstance(value, type):
+            if name in required:
                 problem = f"The email's {name} can't be queued: {error}. Use plain data."
                 raise InvalidPayload(problem, argument=name) from None
-    head = json.dumps(
-        {"attributes": attributes, "recipients": _encode(message.recipients(), mime)}
-    )
-    return b64encode(zlib.compress(head.encode() + b"\n" + mime, level=1)).decode()
+            # Most are a subclass's own, such as the request, and no backend reads them.
+            dropped.append(name)
+    head = {"attributes": attributes, "recipients": _encode(message.recipients(), mime)}
+    is_custom = getattr(message.message, "__func__", None) is not EmailMessage.message
+    text = json.dumps(head | {"dropped": dropped, "is_custom": is_custom})
+    return b64encode(zlib.compress(text.encode() + b"\n" + mime, level=1)).decode()
+
+
+def check_size(message: Any, limit: int) -> None:
+    """Raise PayloadTooLarge if the content can't fit. Rendering takes several times its memory."""
+    parts = [message.body, *(one[0] for one in getattr(message, "alternatives", ()))]
+    parts += [one[1] for one in message.attachments if isinstance(one, tuple | list)]
+    parts = [one for one in parts if isinstance(one, str | bytes)]
+    if sum(map(len, parts)) > limit:
+        compressor, size = zlib.compressobj(level=1), 0
+        for piece in (one[at : at + 2**20] for one in parts for at in range(0, len(one), 2**20)):
+            size += len(compressor.compress(force_bytes(piece, errors="replace")))
+            if size > limit:
+                raise PayloadTooLarge("The email is too large.", size=size, limit=limit)
 
 
 def _aware(when: Any) -> Any:

@@ -9,6 +9,7 @@ import pytest
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
+from django_pgjobs.mail import smtp as sessions
 from tools.machine import LOOPBACK, free_port
 
 QUEUE = "django_pgjobs.mail.EmailBackend"
@@ -18,8 +19,15 @@ SMTP = "django.core.mail.backends.smtp.EmailBackend"
 class Server:
     """Keeps the envelopes. ``replies`` has its errors, by recipient or by command."""
 
-    def __init__(self):
-        self.port, self.received, self.replies = free_port(), [], {}
+    def __init__(self, tls=None):
+        self.port, self.received, self.replies, self.tls = free_port(), [], {}, tls
+        self.connections, self.logins, self.quits = set(), 0, 0
+        # How many messages a connection takes.
+        self.most = None
+
+    def authenticate(self, *args):
+        self.logins += 1
+        return AuthResult(success=args[-1].password == b"right", handled=False)
 
     def start(self):
         self.controller = Controller(
@@ -27,10 +35,9 @@ class Server:
             hostname=LOOPBACK,
             port=self.port,
             ready_timeout=60,
-            auth_require_tls=False,
-            authenticator=lambda *args: AuthResult(
-                success=args[-1].password == b"right", handled=False
-            ),
+            tls_context=self.tls,
+            auth_require_tls=bool(self.tls),
+            authenticator=self.authenticate,
         )
         self.controller.start()
 
@@ -42,6 +49,14 @@ class Server:
         finally:
             self.start()
 
+    async def handle_MAIL(self, server, session, envelope, address, options):
+        self.connections.add(server)
+        session.count = getattr(session, "count", 0) + 1
+        if self.most and session.count > self.most:
+            return "554 Too many messages on this connection"
+        envelope.mail_from = address
+        return "250 OK"
+
     async def handle_RCPT(self, server, session, envelope, address, options):
         if address not in self.replies:
             envelope.rcpt_tos.append(address)
@@ -50,9 +65,12 @@ class Server:
     async def handle_DATA(self, server, session, envelope):
         if "DATA" not in self.replies:
             self.received.append(envelope)
+        if hook := self.replies.get("after DATA"):
+            await hook(server)
         return self.replies.get("DATA", "250 OK")
 
     async def handle_QUIT(self, server, session, envelope):
+        self.quits += 1
         return self.replies.get("QUIT", "221 Bye")
 
 
@@ -61,6 +79,10 @@ def server():
     server = Server()
     server.start()
     yield server
+    while sessions._idle:
+        backend, (_, timer) = sessions._idle.popitem()
+        timer.cancel()
+        backend.connection.close()
     server.controller.stop()
 
 

@@ -16,6 +16,7 @@ from django.contrib.auth.models import User
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
 from django.core.mail.backends.base import BaseEmailBackend
+from django.core.mail.backends.smtp import EmailBackend as SMTPBackend
 from django.core.management import call_command
 from django.db import DatabaseError, connection, transaction
 from django.urls import include, path
@@ -89,9 +90,11 @@ def test_a_rollback_sends_nothing(server):
         (ANN, "451 Later", "failed"),
         (ANN, "530 Log in first", "failed"),
         (ANN, "550 Unknown", "dead"),
+        (ANN, "552 Too many recipients", "failed"),
+        ("DATA", "552 Too large", "dead"),
+        ("DATA", "550 5.4.5 Daily sending limit exceeded", "failed"),
         ("DATA", "452 Full", "failed"),
         ("DATA", "554 Spam", "dead"),
-        pytest.param("QUIT", "500 " + "too long" * 2000, "completed", id="QUIT"),
     ],
 )
 def test_only_temporary_errors_are_retried(server, step, reply, status):
@@ -99,6 +102,19 @@ def test_only_temporary_errors_are_retried(server, step, reply, status):
     send()
 
     assert attempt() == status
+
+
+class OwnSMTPConnection(SMTPBackend):
+    def open(self):
+        return super().open()
+
+
+def test_an_error_at_quit_is_ignored(server, configure):
+    configure(f"{__name__}.OwnSMTPConnection")
+    server.replies["QUIT"] = "500 " + "too long" * 2000
+    send()
+
+    assert (attempt(), server.quits) == ("completed", 1)
 
 
 def test_mail_waits_for_a_wrong_password_to_be_fixed(configure):
@@ -190,7 +206,8 @@ def test_no_file_outlives_the_delivery(settings):
 def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [output_of("pgjobs_encrypt", "--new-key").split()[0]]}
     # The job is declared at import, so declare it again.
-    registry._definitions.pop(send_email.name)
+    for one in (send_email, delivery.send_bulk_email):
+        registry._definitions.pop(one.name)
     job = run_path(delivery.__file__, run_name=delivery.__name__)["send_email"]
     message = mail.EmailMessage(to=[ANN])
     content = serialize(message, message.message().as_bytes())

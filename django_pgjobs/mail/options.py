@@ -1,0 +1,61 @@
+"""The job options of an email, from the settings, a block of code and the message."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+from .. import Limit
+from ..conf import get_settings
+from ..exceptions import InvalidHandler, InvalidOption
+from ..producer.options import EnqueueOptions
+
+#: Keys are left out, because one message would stand in for the others.
+_NAMES: Final = {"queue", "priority", "delay", "at", "expires", "max_attempts", "tenant", "tags"}
+
+_of_block: Final[ContextVar[Mapping[str, Any]]] = ContextVar("pgjobs_email_options")
+
+
+@contextmanager
+def email_options(**options: Any) -> Iterator[None]:
+    """Apply job options, or ``bulk=True``, to the email that a block of code sends."""
+    token = _of_block.set(_merge(_of_block.get({}), options))
+    try:
+        yield
+    finally:
+        _of_block.reset(token)
+
+
+def options_of(message: Any, *, is_one_of_many: bool) -> tuple[bool, dict[str, Any]]:
+    """Return whether a message is bulk mail, and the arguments for its job's ``using``."""
+    conf = get_settings()
+    own = _merge(_of_block.get({}), getattr(message, "pgjobs_options", {}))
+    is_bulk = own.pop("bulk", is_one_of_many and conf.detect_bulk_email)
+    site = {"queue": conf.email_queue, **(conf.email_options or {})}
+    site.pop("bulk_limits", None)
+    if site.pop("limits", None) and not is_bulk:
+        # Job names take turns for a worker, but at a limit only a priority gets ahead.
+        site["priority"] = (site.get("priority") or 0) + 1
+    return is_bulk, _merge(site, own)
+
+
+def read_limits(*keys: str) -> list[Limit]:
+    """Check ``PGJOBS["EMAIL_OPTIONS"]``, and return the limits under these keys."""
+    try:
+        EnqueueOptions().changed(**_merge({}, options_of(None, is_one_of_many=False)[1]))
+        site = get_settings().email_options or {}
+        return [Limit(**values) for key in keys for values in site.get(key, ())]
+    except (InvalidHandler, InvalidOption, TypeError) as error:
+        example = {"priority": 5, "limits": [{"name": "smtp", "per_minute": 600}]}
+        problem = f"PGJOBS['EMAIL_OPTIONS'] must be a dict such as {example}. {error}"
+        raise ImproperlyConfigured(problem) from None
+
+
+def _merge(base: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+    for name in own.keys() - _NAMES - {"bulk"}:
+        raise InvalidOption(f"An email has no option {name!r}. Use 'bulk' or {sorted(_NAMES)}.")
+    return {**base, **({"at": None, "delay": None} if own.keys() & {"at", "delay"} else {}), **own}
