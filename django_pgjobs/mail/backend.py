@@ -114,10 +114,11 @@ class EmailBackend(BaseEmailBackend):
         try:
             check_size(message, get_settings().max_stored_payload_bytes)
             mime = _render(message, backend)
+            senders = message.from_email, *(message.reply_to or ())
             request = (send_bulk_email if is_bulk else send_email).using(**options)
             return request.prepare(
                 recipients=[str(one) for one in message.recipients()],
-                senders=[str(one) for one in (message.from_email, *message.reply_to) if one],
+                senders=[str(one) for one in senders if one],
                 message_id=str(mime.get("Message-ID", "")),
                 mailer=self._using,
                 content=serialize(message, mime.as_bytes(), needed),
@@ -137,10 +138,11 @@ def _render(message: Any, backend: Any) -> Any:
     if not isinstance(backend, smtp.EmailBackend):
         with suppress(TypeError, KeyError, AttributeError):
             return message.message()
-        # An API backend also accepts lazy text and numeric headers.
+        # An API backend also accepts lazy text, numeric headers and a body of None.
         plain, parts = copy(message), getattr(message, "alternatives", ())
         plain.extra_headers = {name: str(one) for name, one in message.extra_headers.items()}
         plain.alternatives = [EmailAlternative(force_str(text), kind) for text, kind in parts]
+        plain.body = message.body or ""
         return plain.message()
     addresses = message.from_email, *message.recipients()
     if (prepare := getattr(backend, "prep_address", None)) is None:

@@ -6,6 +6,7 @@ They call a backend and then look at the message, so the worker's status and err
 
 from __future__ import annotations
 
+import logging
 import os
 import subprocess
 import sys
@@ -18,7 +19,8 @@ from django.conf import settings
 from django.core.management import call_command
 from django.db import transaction
 from django.test import SimpleTestCase
-from django.test.utils import setup_test_environment
+from django.test.runner import filter_tests_by_tags
+from django.test.utils import iter_test_cases, setup_test_environment
 
 from tools.postgres_binaries import home
 
@@ -26,7 +28,16 @@ RELEASE = "v15.1"
 REPOSITORY = os.environ.get("ANYMAIL_REPOSITORY", "https://github.com/anymail/django-anymail")
 
 #: The tests that may fail, by the end of their names.
-DIFFERENCES: dict[str, str] = {}
+DIFFERENCES = {
+    "TestPreSendSignal.test_pre_send": "A receiver gets a copy of the message.",
+    "TestPostSendSignal.test_post_send": "A receiver gets a copy of the message.",
+    "TestPostSendSignal.test_rejected_recipients": (
+        "The test's response is an object on the message. It can't be stored, so the job is dead."
+    ),
+    "AmazonSESBackendStandardEmailTests.test_non_ascii_headers": (
+        "Django can't encode a domain that is valid only in IDNA 2008. The caller gets its error."
+    ),
+}
 
 
 def route_through_queue() -> None:
@@ -37,12 +48,13 @@ def route_through_queue() -> None:
     from django_pgjobs.mail import EmailBackend, backend, delivery
     from django_pgjobs.testing import run_jobs
 
-    send_directly, errors = AnymailBaseBackend.send_messages, []
+    send_directly = AnymailBaseBackend.send_messages
 
     def send_one(real, message):
         def deliver(messages):
             try:
-                return send_directly(real, messages)
+                counts.append(send_directly(real, messages))
+                return counts[0]
             except Exception as error:
                 errors.append(error)
                 raise
@@ -50,7 +62,7 @@ def route_through_queue() -> None:
                 message.anymail_status = messages[0].anymail_status
 
         deliver.__module__ = send_directly.__module__
-        errors.clear()
+        errors, counts = [], []
         with (
             transaction.atomic(),
             patch.object(backend, "create_backend", return_value=real),
@@ -61,11 +73,11 @@ def route_through_queue() -> None:
             patch.object(real, "close"),
         ):
             EmailBackend().send_messages([message])
-            runs = run_jobs(raise_errors=False)
+            run_jobs(raise_errors=False)
             transaction.set_rollback(True)
         if errors and not (real.fail_silently and isinstance(errors[0], AnymailError)):
             raise errors[0]
-        return not errors and any(run.outcome != "cancelled" for run in runs)
+        return sum(counts)
 
     def send_messages(self, messages):
         if not messages:
@@ -105,9 +117,10 @@ def main() -> int:
     patterns = ("test_*_backend.py", "test_base_backends.py", "test_send_signals.py")
     files = sorted(one for pattern in patterns for one in source.glob(f"tests/{pattern}"))
     suite = unittest.defaultTestLoader.loadTestsFromNames(f"tests.{one.stem}" for one in files)
-    result = unittest.TestResult()
-    result.buffer = True
-    suite.run(result)
+    # The live tests would call servers on the internet.
+    mocked = unittest.TestSuite(filter_tests_by_tags(iter_test_cases(suite), None, {"live"}))
+    logging.disable()
+    mocked.run(result := unittest.TestResult())
     failed, unexplained = result.errors + result.failures, 0
     for test, details in failed:
         name = getattr(test, "test_case", test).id()
