@@ -16,15 +16,14 @@ from typing import Any, Final
 from django.conf import settings
 from django.core import mail
 from django.core.exceptions import ImproperlyConfigured, SynchronousOnlyOperation
-from django.core.mail import EmailAlternative, EmailMessage
+from django.core.mail import EmailMessage
 from django.core.mail.backends import smtp
 from django.core.mail.backends.base import BaseEmailBackend
 from django.db import Error as DatabaseError
 from django.db import connections, transaction
-from django.utils.encoding import force_str
 from django.views.decorators.debug import sensitive_variables
 
-from .. import PreparedJob, enqueue_many
+from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
 from .delivery import create_backend, send_bulk_email, send_email
@@ -115,8 +114,8 @@ class EmailBackend(BaseEmailBackend):
             check_size(message, get_settings().max_stored_payload_bytes)
             mime = _render(message, backend)
             senders = message.from_email, *(message.reply_to or ())
-            request = (send_bulk_email if is_bulk else send_email).using(**options)
-            return request.prepare(
+            request: JobRequest[...] = send_bulk_email if is_bulk else send_email
+            return request.using(**options).prepare(
                 recipients=[str(one) for one in message.recipients()],
                 senders=[str(one) for one in senders if one],
                 message_id=str(mime.get("Message-ID", "")),
@@ -139,9 +138,9 @@ def _render(message: Any, backend: Any) -> Any:
         with suppress(TypeError, KeyError, AttributeError):
             return message.message()
         # An API backend also accepts lazy text, numeric headers and a body of None.
-        plain, parts = copy(message), getattr(message, "alternatives", ())
+        plain, stored = copy(message), StoredMessage(serialize(message, b""))
         plain.extra_headers = {name: str(one) for name, one in message.extra_headers.items()}
-        plain.alternatives = [EmailAlternative(force_str(text), kind) for text, kind in parts]
+        plain.alternatives, plain.attachments = stored.alternatives, stored.attachments
         plain.body = message.body or ""
         return plain.message()
     addresses = message.from_email, *message.recipients()

@@ -74,7 +74,7 @@ class Session:
             _close(backend)
 
 
-def _close(backend: Any) -> None:
+def _close(backend: Any) -> Any:
     # A failure at QUIT must not send the message again.
     with suppress(Exception):
         backend.close()

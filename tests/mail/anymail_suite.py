@@ -29,6 +29,8 @@ REPOSITORY = os.environ.get("ANYMAIL_REPOSITORY", "https://github.com/anymail/dj
 
 #: The tests that may fail, by the end of their names.
 DIFFERENCES = {
+    "test_explains_reply_to_must_be_list": "On Django 6, the caller gets Python's TypeError.",
+    "test_explains_reply_to_must_be_list_lazy": "On Django 6, the caller gets Python's TypeError.",
     "TestPreSendSignal.test_pre_send": "A receiver gets a copy of the message.",
     "TestPostSendSignal.test_post_send": "A receiver gets a copy of the message.",
     "TestPostSendSignal.test_rejected_recipients": (

@@ -285,7 +285,10 @@ def test_a_backend_can_add_a_footer(server, changing, is_old):
 
 def test_an_api_takes_lazy_html_and_numeric_headers(api):
     html = [(gettext_lazy("Yes"), "text/html")]
-    EmailMultiAlternatives(to=[ANN], alternatives=html, headers={"X-Priority": 1}).send()
+    message = EmailMultiAlternatives(to=[ANN], alternatives=html, headers={"X-Priority": 1})
+    message.attach("a.txt", gettext_lazy("No"), "text/plain")
+    message.body = message.reply_to = None
+    message.send()
 
     assert attempt() == "completed"
     params = mail.outbox[0].anymail_test_params
