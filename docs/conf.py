@@ -13,10 +13,13 @@ project = "django-pgjobs"
 author = "django-pgjobs contributors"
 release = __version__
 
-extensions = ["myst_parser", "llms_txt"]
+extensions = ["myst_parser", "changelog", "llms_txt"]
 exclude_patterns = ["_build"]
 
 html_theme = "furo"
 html_title = f"django-pgjobs {release}"
+html_static_path = ["_static"]
+html_js_files = ["sidebar.js"]
+html_search_scorer = str(Path(__file__).parent / "_extensions" / "search_scorer.js")
 
 myst_heading_anchors = 3
