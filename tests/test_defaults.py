@@ -110,6 +110,15 @@ def test_a_version_adds_to_the_previous_one_and_each_addition_can_be_undone():
     assert changes(older, newer | changes(newer, older)) == {}
 
 
+def test_0_8_adds_four_changes():
+    assert changes({"DEFAULTS": "0.7"}, {"DEFAULTS": "0.8"}) == {
+        "READ_FROM_PRIMARY": True,
+        "ISOLATE_COMMANDS": True,
+        "WEBHOOK_MAX_EVENT_AGE": timedelta(days=3),
+        "DETECT_BULK_EMAIL": True,
+    }
+
+
 def test_the_reference_lists_exactly_what_the_newest_version_changes():
     page = (DOCS / "reference/settings.md").read_text()
     table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]

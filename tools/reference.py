@@ -188,7 +188,8 @@ def _markdown(text: str) -> str:
 def _settings(keys: list[str]) -> Iterator[str]:
     """Tabulate settings, each with the ``#:`` comment above its field."""
     module = _package()["conf.values"]
-    rows = ["| Key | Default | Description |", "|---|---|---|"]
+    rows = ["| Key | Recommended | Without `DEFAULTS` | Description |", "|---|---|---|---|"]
+    recommended = _recommended()
     for key in keys:
         field = module["PgJobsSettings"][key.lower()]
         above = reversed(module.lines[: field.lineno - 1])
@@ -199,8 +200,22 @@ def _settings(keys: list[str]) -> Iterator[str]:
         if default in module.attributes:
             default = str(module[default].value).replace("_Default", "timedelta")
         default = default.replace("'", '"')
-        rows.append(f"| `{key}` | `{default}` | {_markdown(' '.join(reversed(comment)))} |")
+        better = recommended.get(key.lower())
+        values = f"`{better}` | `{default}`" if better else f"`{default}` |"
+        rows.append(f"| `{key}` | {values} | {_markdown(' '.join(reversed(comment)))} |")
     yield "\n".join(rows)
+
+
+def _recommended() -> dict[str, str]:
+    """Return the source of each value of the newest ``DEFAULTS``, by field name."""
+    constants = _package()["conf.defaults"].attributes
+    versions = constants["_VERSIONS"].value
+    found = {"defaults": str(versions.keys[-1])}
+    for name in re.findall(r"_SINCE\w+", str(versions.values[-1])):
+        values = constants[name].value
+        for key, value in zip(values.keys, values.values, strict=True):
+            found[str(key).strip("'")] = str(value)
+    return {key: value.replace("'", '"') for key, value in found.items()}
 
 
 def _signals(_: list[str]) -> Iterator[str]:

@@ -37,10 +37,18 @@ _SINCE_0_7: Final[Mapping[str, Any]] = {
     "fair_names": True,
 }
 
+_SINCE_0_8: Final[Mapping[str, Any]] = {
+    "read_from_primary": True,
+    "isolate_commands": True,
+    "webhook_max_event_age": timedelta(days=3),
+    "detect_bulk_email": True,
+}
+
 #: A released entry never changes: better values go into a new one.
 _VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
     "0.4": _SINCE_0_4,
     "0.7": {**_SINCE_0_4, **_SINCE_0_7},
+    "0.8": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8},
 }
 
 NEWEST: Final = list(_VERSIONS)[-1]

@@ -21,6 +21,7 @@ from django.dispatch import Signal
 import django_pgjobs
 from django_pgjobs import signals
 from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.conf.defaults import NEWEST
 from django_pgjobs.exceptions import PgJobsError
 from django_pgjobs.producer.options import EnqueueOptions, EnqueueValues
 from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
@@ -70,8 +71,21 @@ def subclasses(cls):
 def test_each_setting_is_described_with_its_default(field):
     row = rows(reference("settings"))[field.name.upper()]
 
-    assert eval(row[1], {"timedelta": timedelta}) == field.default  # noqa: S307 - our own page
-    assert row[2]
+    names = {"timedelta": timedelta}
+    recommended = getattr(PgJobsSettings.from_mapping({"DEFAULTS": NEWEST}), field.name)
+
+    assert eval(row[1], names) == recommended  # noqa: S307 - our own page
+    assert eval(row[2] or row[1], names) == field.default  # noqa: S307
+    assert row[3]
+
+
+@pytest.mark.parametrize("page", [*PAGES, README], ids=lambda page: page.stem)
+def test_no_example_drops_the_recommended_settings(page):
+    """An example adds to PGJOBS with ``|=``, unless it has DEFAULTS or the earlier keys itself."""
+    text = page.read_text(encoding="utf-8")
+    first_keys = re.findall(r"\bPGJOBS ?= ?\{\s*([^,}]*)", text)
+
+    assert set(first_keys) <= {f'"DEFAULTS": "{NEWEST}"', "**settings.PGJOBS"}
 
 
 def test_each_option_of_a_declaration_is_described_with_its_default():
