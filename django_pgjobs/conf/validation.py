@@ -98,6 +98,8 @@ def check_values(values: PgJobsSettings) -> None:
     _check_list("expected_waits", values.expected_waits, of="job names")
     _check_list("alert_emails", values.alert_emails, of="email addresses")
     _check_sensitive(values)
+    if not isinstance(values.email_options, Mapping | None):
+        raise _invalid("EMAIL_OPTIONS", "a dict of job options", values.email_options)
     _check_retentions("queue_retention", values.queue_retention, values.history_retention)
     _check_retentions("job_retention", values.job_retention, values.history_retention)
     _check_strings(values)

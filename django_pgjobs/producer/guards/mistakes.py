@@ -69,7 +69,9 @@ def _hint(db: str) -> None:
         is_idle = not connections[db].connection.info.transaction_status
         live = JobWorker.objects.filter(heartbeat_at__gt=Now() - get_settings().lease_duration)
         if is_idle and worker_check.acquire(blocking=False) and not live.using(db).exists():
-            logger.warning("No worker is running, so jobs wait. Start manage.py pgjobs_worker.")
+            logger.warning(
+                "No worker is running, so jobs wait. Start manage.py pgjobs_worker --maintain."
+            )
 
 
 def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
