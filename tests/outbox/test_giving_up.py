@@ -18,9 +18,11 @@ from django_pgjobs.observability.status.health import read_problems_of_tenants, 
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
+from django_pgjobs.states import MAX_AGE
 from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
+from tests.app.jobs import noop
 from tests.outbox import test_webhooks
 
 pytestmark = pytest.mark.django_db
@@ -68,6 +70,15 @@ def test_events_die_on_time_whatever_holds_them(
     assert first.end_reason == "expired"
     assert f"The response was {status}" in first.error_message
     assert problems() == set()
+
+
+@pytest.mark.parametrize("value", ["soon", 1e300, -1e300])
+def test_a_projects_meta_with_the_same_key_does_not_stop_expiry(value):
+    job = noop.using(expires=60, meta={MAX_AGE: value}).enqueue()
+
+    wait("2min")
+
+    assert job.status == "cancelled"
 
 
 def test_maintenance_ends_an_event_without_calling_it_cancelled(settings):

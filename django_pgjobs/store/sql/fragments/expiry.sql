@@ -7,7 +7,10 @@
 (@has_expired(@job, @time) OR (@job.expires_at <= @time AND @job.meta -> 'expiring_claim' = to_jsonb(@job.claims)) IS TRUE)
 
 -- max_age(job): how long an outbox event may wait before it is dead; null for other jobs. It sets expires_at.
-make_interval(secs => (@job.meta #>> '{data,pgjobs_max_age}')::float8)
+-- A project can write any value there. Numbers sort between the other JSON types, so only a valid one is cast.
+CASE WHEN @job.meta #> '{data,pgjobs_max_age}' BETWEEN '0' AND '1e11'
+    THEN make_interval(secs => (@job.meta #>> '{data,pgjobs_max_age}')::float8)
+END
 
 -- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
 'expired'
