@@ -138,6 +138,7 @@ class Channel(BusChannel):
         worker.consume(
             _job_queue(queue), partial(self.connection.on_message_ready, self, queue=queue)
         )
+        self.connection.wake()
 
     def basic_cancel(self, consumer_tag: str) -> None:
         """Stop a consumer."""
@@ -249,6 +250,8 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self._registration.close()
 
     def _deliver_one(self) -> bool:
+        if self.worker:
+            self.worker.serve_new_queues()
         if any(channel.deliver_bus() for channel in self.channels):
             return True
         return bool(self.worker and self.worker.pool.deliver())

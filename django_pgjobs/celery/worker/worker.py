@@ -46,6 +46,7 @@ class CeleryWorker(Worker):
 
     _id_suffix = CELERY_WORKER_SUFFIX
     _routing_class = _Routing
+    _has_new_queues = False
     pool: CeleryPool
 
     def __init__(self, consumer: Any) -> None:
@@ -99,10 +100,23 @@ class CeleryWorker(Worker):
         """Deliver a queue's jobs to ``receive`` from now on. With None, stop serving the queue."""
         if receive is None:
             self.pool.receivers.pop(queue, None)
+            self._serve_queues()
         else:
             logger.info("serving queue: queue=%s worker=%s", queue, self.worker_id)
             self.pool.receivers[queue] = receive
             self._capacity.declare([(queue, PROCESSES)])
+            self._has_new_queues = True
+
+    def serve_new_queues(self) -> None:
+        """Start claiming once Celery's loop runs.
+
+        Celery adds its queues one by one, and a claim in between would ignore their order.
+        """
+        if self._has_new_queues:
+            self._serve_queues()
+
+    def _serve_queues(self) -> None:
+        self._has_new_queues = False
         queues = sorted(self.pool.receivers) if self._is_sorted else self.pool.receivers
         for feed in self._feeds:
             feed.order.replace([*queues, SETTLE_QUEUE])
