@@ -128,7 +128,8 @@ def test_the_recipes_do_what_they_say(tmp_path, smtp):
         assert reader.select("DISTINCT email FROM orders_order") == ["ann@example.com"]
         response = reader.shell(LOG_IN + 'print(ann.get("/manuscripts/").text)')
         assert json.loads(response) == json.loads(statuses)
-        assert (tmp_path / "loads").read_text().split() == ["loaded"]
+        # Once in the worker, and once in the command's own process.
+        assert (tmp_path / "loads").read_text().split() == ["loaded"] * 2
         predictions = [one["job_name"] for one in log if one["name"] == "genres"]
         assert predictions == ["orders.jobs.guess_genre"] * 3
 
