@@ -20,7 +20,8 @@
 (%(tenants)s::bigint[] IS NULL OR @row.tenant_id = ANY (%(tenants)s::bigint[]))
 
 -- is_customers_matter(job): whether a job is a customer's webhook, which only a report on `tenants` includes.
-(%(tenants)s::bigint[] IS NULL AND @job.meta #> '{data,pgjobs_for_customer}' IS NOT NULL)
+-- The planner expects few rows to have a key. With IS NOT NULL it would expect nearly all, and choose scans.
+((%(tenants)s::bigint[] IS NULL AND @job.meta -> 'data' ? 'pgjobs_for_customer') IS TRUE)
 
 -- latest_errors(fingerprint): the clauses that read the attempts with an error that match a filter, newest first.
 FROM job_attempts
