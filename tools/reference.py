@@ -201,7 +201,7 @@ def _settings(keys: list[str]) -> Iterator[str]:
             default = str(module[default].value).replace("_Default", "timedelta")
         default = default.replace("'", '"')
         better = recommended.get(key.lower())
-        values = f"`{better}` | `{default}`" if better else f"`{default}` |"
+        values = f"`{better}` | `{default}`" if better else f"`{default}` | Same"
         rows.append(f"| `{key}` | {values} | {_markdown(' '.join(reversed(comment)))} |")
     yield "\n".join(rows)
 

@@ -8,8 +8,12 @@ var Scorer = {
   partialTitle: 7,
   term: 5,
   partialTerm: 2,
-  score: ([page, , , , score]) => {
+  score: ([page, title, , , score]) => {
     const bonus = { guide: 9, start: 2, operate: 2, internals: -2 };
-    return score + (bonus[page.split("/")[0]] ?? 0);
+    // Sphinx finds "retry" in "Retries" no better than in any text, so compare without the ending.
+    const query = new URLSearchParams(location.search).get("q").toLowerCase();
+    const position = title.toLowerCase().indexOf(query.replace(/(y|ies|s)$/, ""));
+    const forTitle = position === 0 ? 6 : position > 0 ? 5 : 0;
+    return score + (bonus[page.split("/")[0]] ?? 0) + forTitle;
   },
 };

@@ -75,11 +75,11 @@ def test_each_setting_is_described_with_its_default(field):
     recommended = getattr(PgJobsSettings.from_mapping({"DEFAULTS": NEWEST}), field.name)
 
     assert eval(row[1], names) == recommended  # noqa: S307 - our own page
-    assert eval(row[2] or row[1], names) == field.default  # noqa: S307
+    assert eval(row[1] if row[2] == "Same" else row[2], names) == field.default  # noqa: S307
     assert row[3]
 
 
-@pytest.mark.parametrize("page", [*PAGES, README], ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", [*PAGES, README], ids=name_of)
 def test_no_example_drops_the_recommended_settings(page):
     """An example adds to PGJOBS with ``|=``, unless it has DEFAULTS or the earlier keys itself."""
     text = page.read_text(encoding="utf-8")
