@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-from threading import Lock
+from threading import Lock, Thread
 
 import pytest
 from django.core.signals import request_started
@@ -23,6 +22,11 @@ def hinted():
     pass
 
 
+class PatientThread(Thread):
+    def join(self, timeout=None):
+        super().join()
+
+
 @pytest.fixture(autouse=True)
 def development(settings, monkeypatch):
     """Look like a new process that isn't a test run."""
@@ -30,6 +34,8 @@ def development(settings, monkeypatch):
     check = Lock()
     for module in (mistakes, embedded):
         monkeypatch.setattr(module, "worker_check", check)
+    # However slow the machine is.
+    monkeypatch.setattr(mistakes, "Thread", PatientThread)
     monkeypatch.delattr(_TestState, "saved_data")
 
 
@@ -46,15 +52,11 @@ def test_only_the_first_enqueue_hints(hints, enqueue):
     assert hints() == 1
 
 
-def test_the_hint_waits_for_a_commit(hints):
-    with suppress(KeyError), transaction.atomic():
-        hinted.enqueue()
-        raise KeyError
+def test_the_hint_uses_no_commit_hook(hints):
     with transaction.atomic():
         hinted.enqueue()
-        hinted.enqueue()
-        assert hints() == 0
 
+        assert connection.run_on_commit == []
     assert hints() == 1
 
 

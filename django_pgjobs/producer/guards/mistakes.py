@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import wraps
-from threading import Lock
+from threading import Lock, Thread
 from typing import ParamSpec, TypeVar
 
 from django.conf import settings
@@ -56,19 +56,20 @@ def is_test_run() -> bool:
 
 
 def hint_if_no_worker() -> None:
-    """With ``DEBUG``, look for a worker once: after the commit, where an error spoils nothing."""
-    if settings.DEBUG and not worker_check.locked() and not is_test_run():
-        with suppress(Exception):
-            connections[db := get_settings().database].on_commit(lambda: _hint(db))
+    """With ``DEBUG``, look for a worker once, on another connection: an error spoils nothing."""
+    if settings.DEBUG and not is_test_run() and worker_check.acquire(blocking=False):
+        with suppress(RuntimeError):
+            (thread := Thread(target=_hint, args=[get_settings().database], daemon=True)).start()
+            # The query may be waiting for a lock that the caller holds.
+            thread.join(timeout=2)
 
 
 def _hint(db: str) -> None:
-    with suppress(Exception):
+    with suppress(Exception), closing(connections[db]):
         from ...models import JobWorker  # noqa: PLC0415
 
-        is_idle = not connections[db].connection.info.transaction_status
         live = JobWorker.objects.filter(heartbeat_at__gt=Now() - get_settings().lease_duration)
-        if is_idle and worker_check.acquire(blocking=False) and not live.using(db).exists():
+        if not live.using(db).exists():
             logger.warning(
                 "No worker is running, so jobs wait. Start manage.py pgjobs_worker --maintain."
             )
