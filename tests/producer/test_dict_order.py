@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import date, timedelta
 
 import pytest
 
@@ -179,7 +179,9 @@ def test_a_declared_schedule_keeps_the_order_for_each_tenant(make, settings, enc
     registry._schedules.clear()
     look, other = make(encrypt=encrypt), {"total": 2, "people": [REVERSED, PERSON], "by": PERSON}
     schedule(look, cron="@daily", timezone="UTC", tenant=1, arguments=other)
-    schedule(look, cron="@yearly", tenant=2, arguments=ARGUMENTS)
+    # Half a year away, so that it never fires by itself.
+    month = (date.today().month + 5) % 12 + 1
+    schedule(look, cron=f"0 0 1 {month} *", tenant=2, arguments=ARGUMENTS)
     synchronize(registry)
 
     run_schedule(None, CronSchedule.objects.get(tenant_id=2).pk)
