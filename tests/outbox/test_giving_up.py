@@ -81,6 +81,12 @@ def test_a_projects_meta_with_the_same_key_does_not_stop_expiry(value):
     assert job.status == "cancelled"
 
 
+def test_a_projects_meta_with_the_same_key_gives_a_clone_no_expiry():
+    job = noop.using(meta={MAX_AGE: "soon"}).enqueue()
+
+    assert "expires" not in options_of_copy(ActiveJob.objects.get(pk=job.id))
+
+
 def test_maintenance_ends_an_event_without_calling_it_cancelled(settings):
     settings.PGJOBS = {"OUTBOX": {"customers": SHELF | {"MAX_EVENT_AGE": 60}}}
     (event,), cancelled = send(None), []

@@ -24,7 +24,7 @@ from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue_copy
 from ...schema.job_columns import CLONED, columns_of
 from ...shards import ask_for, on_shard, shard_for
-from ...states import MAX_AGE
+from ...states import EVENT_JOBS, MAX_AGE
 from ..access.actors import Actor, require
 from ..access.audit import record
 from ..access.tenants import is_own
@@ -100,5 +100,6 @@ def options_of_copy(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     if definition is not None and definition.group_by:
         # The group is derived from the arguments.
         del options["group"]
-    options |= {"expires": age} if (age := (meta.get("data") or {}).get(MAX_AGE)) else {}
+    if job.job_name in EVENT_JOBS and (age := (meta.get("data") or {}).get(MAX_AGE)):
+        options["expires"] = age
     return options | {"tags": meta.get("tags", ()), "meta": decode_stored(meta.get("data"))}
