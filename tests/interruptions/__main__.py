@@ -10,6 +10,7 @@ import sys
 import tempfile
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from time import monotonic
 
 import django
 import psycopg
@@ -20,6 +21,8 @@ from tests.interruptions.cases import KINDS, REACTIONS, waves
 from tests.reports import observer
 from tests.reports.invariant import keep_ends
 from tools.postgres import PostgresServer
+
+STARTED = monotonic()
 
 
 def parser():
@@ -58,6 +61,10 @@ def running_site(folder, options):
         yield site
 
 
+def show_progress(text):
+    print(f"{monotonic() - STARTED:4.0f} s: {text}", flush=True)
+
+
 def main():
     """Return 1 if there was a fault."""
     options, played, faults = parser().parse_args(), 0, 0
@@ -70,11 +77,15 @@ def main():
             for fault in site.play(wave):
                 faults += 1
                 print(f"after {played}, {wave[0].kind}: {fault}", flush=True)
+            show_progress(f"{played} of {options.count} interruptions ({wave[0].kind})")
     # Last, because the workers are forked from this process, and this starts threads.
     handlers = options.count if options.generated is None else options.generated
-    for fault in generated.find_faults(handlers, options.seed):
-        faults += 1
-        print(fault, flush=True)
+    for done, found in enumerate(generated.play(handlers, options.seed), start=1):
+        for fault in found:
+            faults += 1
+            print(fault, flush=True)
+        if done % 200 == 0:
+            show_progress(f"{done} of {handlers} generated handlers")
     if faults:
         print(f"The worker's log is in {folder}.")
     else:

@@ -7,7 +7,6 @@ interrupt can arrive between the two.
 
 from __future__ import annotations
 
-import sys
 import threading
 from contextlib import contextmanager, suppress
 from itertools import cycle
@@ -55,8 +54,7 @@ SWALLOWING = [
 
 ENDLESS = [
     "while True:\n    BODY",
-    # Python 3.11 doesn't check for interrupts at this jump, so there may be no safe point.
-    "while x >= 0:\n    BODY" + "\n    x = add_one(x)" * (sys.version_info < (3, 12)),
+    "while x >= 0:\n    BODY",
     "for turn in cycle(rows):\n    BODY",
     "for turn in cycle(rows):\n    BODY\n    if turn > 9:\n        x += 1",
     "while x >= 0:\n    BODY\n    if add_one(x) % 2:\n        continue\n    x += 1",
@@ -144,11 +142,11 @@ class Handler:
             yield "holds a semaphore"
 
 
-def find_faults(handlers, seed):
-    """Yield a description of each fault, with the source of its handler."""
+def play(handlers, seed):
+    """Yield a list for each handler, with a description of each of its faults."""
     random = Random(seed)
     for _ in range(handlers):
         kind = random.choice([JobTimeout, Halted])
         source = generate(random, swallows=kind is Halted)
-        for fault in Handler(source).interrupt(kind):
-            yield f"After {kind.__name__}, this handler {fault}:\n{source}"
+        faults = Handler(source).interrupt(kind)
+        yield [f"After {kind.__name__}, this handler {fault}:\n{source}" for fault in faults]

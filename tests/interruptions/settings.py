@@ -32,7 +32,7 @@ PGJOBS = {
     **base_settings(),
     "LEASE_DURATION": timedelta(minutes=5),
     # Each wave waits for its metrics, which a heartbeat writes.
-    "HEARTBEAT_INTERVAL": timedelta(seconds=1),
+    "HEARTBEAT_INTERVAL": timedelta(seconds=0.3),
     "POLL_INTERVAL": timedelta(seconds=0.1),
     "BACKOFF_BASE": timedelta(days=1000),
     "BACKOFF_CAP": timedelta(days=1000),

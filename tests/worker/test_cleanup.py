@@ -10,7 +10,7 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
 from tests.fix_workers import PATIENCE
-from tests.interruptions.generated import Handler, find_faults
+from tests.interruptions.generated import Handler, play
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def guarded(body):
 
 
 def test_generated_handlers_run_each_cleanup_once(patient):
-    assert list(find_faults(15, seed=1)) == []
+    assert list(play(15, seed=1)) == [[]] * 15
 
 
 @pytest.mark.parametrize(
@@ -44,6 +44,22 @@ def test_generated_handlers_run_each_cleanup_once(patient):
 )
 def test_a_loop_without_calls_is_interrupted_inside_its_blocks(patient, loop):
     assert Handler(guarded(loop)).interrupt(JobTimeout) == []
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "while x >= 0:\n    with semaphores[0]:\n        x += 1",
+        # The first loop makes Python 3.11 fuse the comparison with its jump.
+        "for row in range(99): pass\nwhile x >= 0:\n    x += 1",
+    ],
+)
+def test_a_loop_whose_only_safe_point_is_its_jump_is_interrupted_there(patient, loop):
+    interval = sys.getswitchinterval()
+
+    assert Handler(guarded(loop)).interrupt(JobTimeout) == []
+    with interrupts._switching:
+        assert sys.getswitchinterval() == interval
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ between an ``acquire()`` and its ``try``. So the sender looks at the thread's st
 while it is in such code. See https://docs.python.org/3/c-api/threads.html
 
 A loop may never be found at a safe point (safe_points.py). So the sender also sets a trap, with
-which the thread raises the exception itself at the next one. Python 3.11 can't do that: after
-some seconds of looking, its thread gets the exception wherever it is.
+which the thread raises the exception itself at the next one. Python 3.11 can't do that, so the
+sender looks far more often. After some seconds, the thread gets the exception wherever it is.
 
 A thread that logs in a loop is hardly ever found elsewhere, because it gives up the GIL when it
 writes. It raises the exception itself, as it creates its next log record.
@@ -59,6 +59,7 @@ _HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
 _set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
 
 _waiting: Final[dict[int, Interrupt]] = {}
+_switching: Final = threading.Lock()
 
 uninterruptible(logging.Logger.handle)
 uninterruptible(logging.Handler.handle)
@@ -101,8 +102,12 @@ class Interrupt:
                     if self._try(trap):
                         _waiting.pop(self.thread_id, None)
                         return
-                is_blocked = _is_late(self.since, _BUSY_FACTOR)
-                sleep(_RETRY_LATE_EVERY if is_blocked else _RETRY_EVERY)
+                if _is_late(self.since, _BUSY_FACTOR):
+                    sleep(_RETRY_LATE_EVERY)
+                elif self._seen_at:
+                    _sleep_briefly()
+                else:
+                    sleep(_RETRY_EVERY)
         finally:
             trap.remove()
 
@@ -136,7 +141,7 @@ class Interrupt:
 
     def _prepare(self, frames: list[FrameType], position: int, trap: Trap) -> bool:
         """Set the trap if it is needed. Return whether to send the exception from here."""
-        if can_receive(frames[0], position) and not is_cleaning_up(frames):
+        if can_receive(frames[0], position) and not is_cleaning_up(frames[1:]):
             if ARRIVES_LATE:
                 trap.set(frames[:1])
             return True
@@ -153,6 +158,15 @@ def may_raise_in(frame: FrameType, since: float) -> bool:
         return False
     frames = _stack_from(frame)
     return _is_allowed(frames) and _spares_cleanup(frames[1:], since)
+
+
+def _sleep_briefly(seconds: float = 0.0001) -> None:
+    # A busy thread would keep the GIL for the whole switch interval, which is 5 ms by default.
+    with _switching:
+        interval = sys.getswitchinterval()
+        sys.setswitchinterval(seconds)
+        sleep(seconds)
+        sys.setswitchinterval(interval)
 
 
 def _is_late(since: float, factor: int = 1) -> bool:

@@ -42,11 +42,11 @@ class _Layout:
         self.names = {one.offset: one.opname for one in bytecode}
         self.following = dict(pairwise(self.names))
         self.jumps = {one.offset: one.argval for one in bytecode if "JUMP_BACKWARD" in one.opname}
-        self.lines = {at: line for *span, line in code.co_lines() for at in _offsets(*span)}
+        self.lines = {at: line for low, end, line in code.co_lines() for at in range(low, end, 2)}
         self.handlers: dict[int | None, int] = {
             at: entry.target
             for entry in bytecode.exception_entries  # type: ignore[attr-defined]
-            for at in _offsets(entry.start, entry.end)
+            for at in range(entry.start, entry.end, 2)
         }
         # By line, because a finally block has a second copy for when there is no exception.
         self.cleanup_lines = {self.lines.get(at) for at in self.names if self._is_handling(at)}
@@ -68,6 +68,11 @@ class _Layout:
         """Return the line that is being run, or that a backward jump leads to."""
         return self.lines.get(self.jumps.get(at, at))
 
+    def is_cleanup(self, at: int) -> bool:
+        """Return whether ``at`` is in cleanup. A loop's jump back to a ``with`` is outside it."""
+        own, line = self.lines.get(at), self.line_at(at)
+        return (own if own and line in self.with_lines else line) in self.cleanup_lines
+
     def has_right_handler(self, jump: int) -> bool:
         """Return whether a backward jump has the handler of its loop."""
         loop = [at for at in range(self.jumps[jump], jump, 2) if at in self.names]
@@ -82,10 +87,6 @@ class _Layout:
         return not tests or tests[-1] not in self.handlers
 
 
-def _offsets(*span: int) -> range:
-    return range(span[0], span[1], 2)
-
-
 _layout_of: Final = lru_cache(maxsize=512)(_Layout)
 
 
@@ -97,14 +98,19 @@ def is_in_call(frame: FrameType, at: int) -> bool:
 
 
 def can_receive(frame: FrameType, at: int) -> bool:
-    """Return whether an interrupt from another thread would reach the right handler at ``at``.
+    """Return whether an interrupt from another thread would skip no cleanup at ``at``.
 
     With ``ARRIVES_LATE``, the frame also needs a trap, so that its next instruction is a check.
     """
     layout = _layout_of(frame.f_code)
     handler = layout.handlers.get(at)
+    if layout.is_cleanup(at):
+        return False
     if ARRIVES_LATE:
         return is_in_call(frame, at) and layout.handlers.get(layout.following[at]) == handler
+    # Python 3.11 fuses a comparison with its jump, and shows the thread at the former.
+    if layout.names.get(at) == "COMPARE_OP" and layout.following[at] in layout.jumps:
+        at = layout.following[at]
     if at in layout.jumps:
         is_same = layout.handlers.get(layout.jumps[at] - 2) == handler
         return is_same and layout.has_right_handler(at)
@@ -125,5 +131,4 @@ def can_raise(frame: FrameType, *, in_cleanup: bool) -> bool:
 
 def is_cleaning_up(frames: Sequence[FrameType]) -> bool:
     """Return whether any frame is in ``finally`` or ``except``, or enters or exits a ``with``."""
-    layouts = ((_layout_of(frame.f_code), frame.f_lasti) for frame in frames)
-    return any(layout.line_at(at) in layout.cleanup_lines for layout, at in layouts)
+    return any(_layout_of(frame.f_code).is_cleanup(frame.f_lasti) for frame in frames)
