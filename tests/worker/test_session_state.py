@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import contextvars
 
+import psycopg
 import pytest
 from django.db import connection, connections
 from django.db.backends.signals import connection_created
 
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.exceptions import LeaseLost
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.connections.reuse import leaves_state
+from tests.fix_workers import wait_until
 
 
 @pytest.fixture
@@ -195,3 +198,24 @@ def test_the_log_of_queries_does_not_grow(as_handler, kept, settings):
     as_handler("SELECT 1")
 
     assert len(kept.queries_log) == 0
+
+
+def test_a_refused_query_does_not_hide_whose_lock_a_shared_session_holds(as_handler, kept):
+    holder, ended = JobContext(id=1, name="n"), JobContext(id=2, name="n")
+
+    def query(job, sql):
+        set_running_job(job)
+        with kept.cursor() as cursor:
+            cursor.execute(sql)
+
+    contextvars.copy_context().run(query, holder, "SELECT pg_advisory_lock(7)")
+    pid = kept.connection.info.backend_pid
+    connection_cleanup.cut_off(ended)
+    with pytest.raises(LeaseLost):
+        contextvars.copy_context().run(query, ended, "SELECT 1")
+
+    connection_cleanup.cut_off(holder)
+
+    with psycopg.connect(**kept.get_connection_params(), autocommit=True) as other:
+        locks = "SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = %s"
+        wait_until(lambda: not other.execute(locks, [pid]).rowcount, "the lock is free")

@@ -310,6 +310,8 @@ class QueryMonitor:
         job, connection = running_job(), context["connection"]
         if job is None or _is_borrowed(connection):
             return execute(sql, params, many, context)
+        # A refused query must not become the origin: cut_off() would miss another job's session.
+        check_not_fenced(job)
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
@@ -324,7 +326,7 @@ class QueryMonitor:
         try:
             connection.pgjobs_is_querying = True
             connection.pgjobs_origin = Origin(job.id, job._fence_token)
-            # Last, so that cut_off() either sees this query or prevents it.
+            # Again, so that cut_off() either sees this query or prevents it.
             check_not_fenced(job)
             return execute(sql, params, many, context)
         except Error as error:
