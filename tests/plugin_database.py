@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Generator
 from contextlib import ExitStack
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import psycopg
@@ -21,18 +22,23 @@ from tools.postgres_binaries import DEFAULT_VERSION
 # the xmin horizon that it checks.
 SETTINGS = {"fsync": False, "full_page_writes": False, "autovacuum": False}
 
+#: Its ``sitecustomize`` makes Python start and exit faster.
+STARTUP = Path(__file__).with_name("startup")
+
 
 # A wrapper runs before all other hooks, including pytest-django's.
 @pytest.hookimpl(wrapper=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None]:
     """Start the server; stop it when pytest ends, however it ends."""
+    environment = pytest.MonkeyPatch()
+    environment.setenv("PYTHONPATH", str(STARTUP), prepend=os.pathsep)
+    early_config.add_cleanup(environment.undo)
     if not os.environ.get("DATABASE_URL"):
         resources = ExitStack()
         early_config.add_cleanup(resources.close)
         version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
         server = PostgresServer.ephemeral(version=version, settings=SETTINGS)
-        os.environ["DATABASE_URL"] = resources.enter_context(server).url("pgjobs")
-        resources.callback(os.environ.pop, "DATABASE_URL")
+        environment.setenv("DATABASE_URL", resources.enter_context(server).url("pgjobs"))
     return (yield)
 
 

@@ -20,6 +20,7 @@ import django_pgjobs
 from tests.fix_database import database, url_of
 from tests.fix_workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
+from tests.plugin_database import STARTUP
 from tools.postgres_binaries import find_binaries
 
 PROJECT = Path(__file__).with_name("project")
@@ -63,7 +64,7 @@ class Site:
             "DATABASE_URL": url_of(self.connection),
             "DJANGO_SETTINGS_MODULE": "settings",
             "MORE_SETTINGS": self.settings,
-            "PYTHONPATH": os.pathsep.join(map(str, [*self.path, PROJECT, code])),
+            "PYTHONPATH": os.pathsep.join(map(str, [*self.path, PROJECT, code, STARTUP])),
         }
         return subprocess.Popen(
             [sys.executable, *arguments], cwd=PROJECT, env=environment, text=True, **options
