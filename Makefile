@@ -57,16 +57,19 @@ serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to l
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
 
 ### Before a merge
-.PHONY: thorough compatibility upgrades docs types mypy pyright migrations
+.PHONY: thorough exhaustive compatibility upgrades docs types mypy pyright migrations
 
 thorough: $(READY) ## run the tests that `make test` leaves out
-	$(PYTEST) -m "not quick and not old_bugs" $(PYTEST_OPTIONS)
+	$(PYTEST) -m "not quick and not exhaustive and not old_bugs" $(PYTEST_OPTIONS)
+
+exhaustive: $(READY) ## repeat tests at the sizes and versions that `make thorough` only samples
+	$(PYTEST) -m exhaustive $(PYTEST_OPTIONS)
 
 compatibility: $(READY) ## run the last release's own tests on today's package, or those of COMMIT=3188fa1
 	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT))
 
 upgrades: $(READY) ## make a rolling deploy and a rollback from every release
-	PGJOBS_ALL_RELEASES=1 $(PYTEST) -m "" tests/releases/test_rolling_deploy.py $(PYTEST_OPTIONS)
+	$(PYTEST) -m "" tests/releases/test_rolling_deploy.py $(PYTEST_OPTIONS)
 
 docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html

@@ -1,4 +1,4 @@
-"""Choose the tests of ``make test``. ``make thorough`` runs all others.
+"""Choose the tests of ``make test``. ``make thorough`` and ``make exhaustive`` run the others.
 
 ``make test`` runs every case of the tests that guard against a lost, repeated or wrong job, and
 the main tests of each other feature.
@@ -73,6 +73,9 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     listed = set(filter(is_listed, {item.path for item in items}))
     for item in items:
         marks = {mark.name for mark in item.iter_markers()}
+        if "exhaustive" in marks:
+            item.add_marker("thorough")
+            continue
         if "thorough" in marks or (marks & COSTLY and "essential" not in marks):
             continue
         item.add_marker("light")

@@ -17,6 +17,7 @@ from tests.suite_settings import base_settings
         pytest.param(True, id="further"),
         pytest.param(False, id="slow", marks=pytest.mark.slow),
         pytest.param(True, id="essential", marks=[pytest.mark.slow, pytest.mark.essential]),
+        pytest.param(False, id="exhaustive", marks=pytest.mark.exhaustive),
     ],
 )
 def test_every_case_is_quick_unless_it_is_costly(is_quick, request):

@@ -33,16 +33,17 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.thorough
-def test_ten_thousand_jobs_run_once_each_in_two_workers(processes):
+@pytest.mark.parametrize("count", [4_000, pytest.param(10_000, marks=pytest.mark.exhaustive)])
+def test_thousands_of_jobs_run_once_each_in_two_workers(processes, count):
     workers = [processes.worker(), processes.worker()]
 
-    enqueued = [job.id for job in enqueue_many(quick.prepare(number=n) for n in range(10_000))]
+    enqueued = [job.id for job in enqueue_many(quick.prepare(number=n) for n in range(count))]
     processes.wait_until_empty()
 
-    assert len(processes.events("end")) == 10_000
+    assert len(processes.events("end")) == count
     assert {event.pid for event in processes.events()} == {worker.pid for worker in workers}
     completed = processes.value("SELECT count(*) FROM jobs_completed WHERE status = 'completed'")
-    assert completed == 10_000
+    assert completed == count
     processes.check_invariants(enqueued)
 
 

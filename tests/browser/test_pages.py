@@ -40,9 +40,10 @@ def test_every_page_is_accessible(visitor, pages, *, width, dark, names, subtest
     page = visitor.open(pages["log"], width=width, dark=dark)
     if names:
         pages = {name: pages[name] for name in names}
-    elif dark and not IS_COMPLETE:
-        # The first of each kind.
-        pages = {name.split()[0]: path for name, path in reversed(pages.items())}
+    elif not IS_COMPLETE:
+        # The first of each kind in one view, and the last in the other.
+        ordered = reversed(pages.items()) if dark else pages.items()
+        pages = {name.split()[0]: path for name, path in ordered}
 
     for name, path in pages.items():
         with subtests.test(name):

@@ -41,7 +41,11 @@ def test_workers_without_a_fencing_check_are_detected(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize(("jobs", "gated"), [(2_000, False), (900, True)], ids=["plain", "gated"])
+@pytest.mark.parametrize(
+    ("jobs", "gated"),
+    [pytest.param(2_000, False, marks=pytest.mark.exhaustive), (900, True)],
+    ids=["plain", "gated"],
+)
 def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     verdict = run_kills(tmp_path, jobs=jobs, kills=5, gated=gated)
 

@@ -66,7 +66,7 @@ class Newcomer(Stranger):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("django", DJANGOS)
+@pytest.mark.parametrize("django", ["5.2", pytest.param("6.1", marks=pytest.mark.exhaustive)])
 def test_the_readme_leads_to_a_job_a_test_and_a_progress_bar(django, wheel, tmp_path):
     python = find_python(DJANGOS[django])
     if python is None:

@@ -28,7 +28,7 @@ from tests import factories
 from tests.fix_workers import wait_until
 from tests.own_server import migrated_server
 
-HOUR = timedelta(hours=1)
+SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def server(tables):
 def test_every_report_names_why_writes_are_refused(
     *, server, client, settings, mailoutbox, capsys, kind, words
 ):
-    settings.PGJOBS = {"ALERT_EMAILS": ["ops@example.com"]}
+    settings.PGJOBS = {"ALERT_EMAILS": ["ops@example.com"], "ALERT_INTERVAL": SECOND}
     client.force_login(User.objects.create_superuser("ann"))
     job = factories.pending_job()
     make_older(ActiveJob.objects.all(), HOUR)

@@ -123,7 +123,7 @@ def add_random_waits(dice):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(25), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(25, 100))]
+    "seed", [*range(25), *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(25, 100))]
 )
 def test_some_problem_names_every_job_that_does_not_get_done(connection, settings, seed):
     settings.PGJOBS = {"EXPECTED_CANCELLATIONS": ["expected"], "EXPECTED_WAITS": ["expected"]}

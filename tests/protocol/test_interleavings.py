@@ -13,7 +13,7 @@ import pytest
 from .explorer import Explorer
 from .scenarios import SCENARIOS
 
-SCHEDULES = int(os.environ.get("PGJOBS_SCHEDULES", "5"))
+SCHEDULES = int(os.environ.get("PGJOBS_SCHEDULES", "15"))
 SEED = int(os.environ.get("PGJOBS_SEED", "1"))
 
 pytestmark = pytest.mark.slow
@@ -27,12 +27,9 @@ def explorer(tables, conninfo):
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize(
-    "limit", [SCHEDULES, pytest.param(15, marks=pytest.mark.thorough)], ids=["default", "more"]
-)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
-def test_no_interleaving_breaks_a_guarantee(explorer, scenario, limit, record_property):
-    report = explorer.explore(scenario, limit=limit)
+def test_no_interleaving_breaks_a_guarantee(explorer, scenario, record_property):
+    report = explorer.explore(scenario, limit=SCHEDULES)
 
     record_property("schedules", report.schedules)
     record_property("exhausted", report.is_exhausted)

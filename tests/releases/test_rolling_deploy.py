@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections import Counter
 from contextlib import ExitStack
@@ -20,8 +19,11 @@ KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", 
 
 ROLLING = [one for one in RELEASES if one.rolling]
 
-#: Each takes a minute, so only ``make upgrades`` tries those between the first and the last two.
-DEPLOYED = ROLLING if "PGJOBS_ALL_RELEASES" in os.environ else [ROLLING[0], *ROLLING[-2:]]
+#: Each takes a minute, so CI leaves out those between the first and the last two.
+DEPLOYED = [
+    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[1:-2] else one
+    for one in ROLLING
+]
 
 
 class Deployment:

@@ -193,8 +193,9 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
 
 @pytest.mark.slow
 @pytest.mark.thorough
-def test_ten_thousand_jobs_are_readable_without_the_key_they_were_written_with(tables, keys):
-    ibans = [f"{CANARY}{number}" for number in range(10_000)]
+@pytest.mark.parametrize("count", [2_500, pytest.param(10_000, marks=pytest.mark.exhaustive)])
+def test_many_jobs_are_readable_without_the_key_they_were_written_with(tables, keys, count):
+    ibans = [f"{CANARY}{number}" for number in range(count)]
     enqueue_many([pay.prepare(7, iban=iban) for iban in ibans[:100]])
     run_jobs()
     enqueue_many([pay.prepare(7, iban=iban) for iban in ibans[100:]])

@@ -65,7 +65,7 @@ class Site:
                 assert check_invariants(connection, ledger=False, quiet=True) == []
 
 
-@pytest.fixture(scope="module", params=[2, pytest.param(4, marks=pytest.mark.thorough)])
+@pytest.fixture(scope="module", params=[2, pytest.param(4, marks=pytest.mark.exhaustive)])
 def servers(request, django_db_setup, django_db_blocker):
     with ExitStack() as stack:
         servers, addresses = {}, {}

@@ -6,7 +6,6 @@ import json
 import os
 import signal
 from contextlib import contextmanager
-from itertools import product
 
 import celery
 import psycopg
@@ -55,7 +54,14 @@ def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
 
 
 @pytest.mark.parametrize(
-    ("pool", "place"), [("prefork", None), *product(["gevent", "eventlet"], ["hub", "greenlet"])]
+    ("pool", "place"),
+    [
+        ("prefork", None),
+        ("gevent", "hub"),
+        ("gevent", "greenlet"),
+        ("eventlet", "hub"),
+        pytest.param("eventlet", "greenlet", marks=pytest.mark.exhaustive),
+    ],
 )
 def test_a_cold_shutdown_requeues_only_tasks_with_acks_late(
     processes, start, events, tmp_path, *, pool, place
