@@ -24,12 +24,12 @@ MOST_WORKERS = 8
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Return enough workers to keep the cores busy: a process test waits half of its time."""
+    """Return two workers per core, or one for the light tests, which seldom wait."""
     cores = yield
     if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
         return cores
-    is_light = config.option.markexpr in {"quick", "light"}
-    return min(cores if is_light else 2 * cores + 1, MOST_WORKERS)
+    per_core = 1 if config.option.markexpr in {"quick", "light"} else 2
+    return min(per_core * cores, MOST_WORKERS)
 
 
 @pytest.hookimpl(trylast=True)
