@@ -37,7 +37,7 @@ from django_pgjobs.migrations._sql import FOLDER
 from django_pgjobs.store.connections.placeholders import numbered
 from django_pgjobs.store.sql import SEPARATOR, Source, read_sources, statement
 from django_pgjobs.store.sql.expansion import expand
-from django_pgjobs.store.sql.plans import PLANNED, function_name, parameter_types
+from django_pgjobs.store.sql.plans import OWN_SETTINGS, PLANNED, function_name, parameter_types
 from tools.postgres import PostgresServer
 
 PACKAGE: Final = FOLDER.parent.parent
@@ -56,7 +56,7 @@ _HEADER: Final = """\
 _FUNCTION: Final = """
 CREATE FUNCTION {function}({parameters})
 RETURNS TABLE ({columns})
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql{settings} AS $$
 #variable_conflict use_column
 BEGIN
 RETURN QUERY {body};
@@ -140,6 +140,7 @@ def define_function(connection: psycopg.Connection[Any], name: str) -> str:
         function=function_name(name),
         parameters=", ".join(parameters.values()),
         columns=", ".join(columns),
+        settings=OWN_SETTINGS.get(name, ""),
         body=numbered(statement(name))[0].decode().partition("*/")[2].strip().removesuffix(";"),
     )
 

@@ -55,6 +55,7 @@ def run(
     """Execute the statement ``name`` and return its rows as tuples.
 
     ``binary`` uses the faster wire format on a direct session. It doesn't support enum columns.
+    An executor with a ``statement`` method chooses the text itself.
     """
     if type(connection) is BoundedConnection:
         kept = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
@@ -62,7 +63,7 @@ def run(
         connection.idle_cursors[name] = kept
         return found
     with noting_failure(connection), cursor_of(connection) as cursor:
-        _send(cursor, statement(name), params)
+        _send(cursor, getattr(connection, "statement", statement)(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
         return rows
 

@@ -9,16 +9,20 @@ from dataclasses import asdict, dataclass
 from datetime import timedelta
 from typing import Any, Final, TypeGuard
 
-from django.db import OperationalError, transaction
+from django.db import OperationalError, ProgrammingError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import ClientCursor, errors
 from psycopg.pq import TransactionStatus
 
 from .connections.hidden_values import cursors_of
 from .connections.pipelines import PrefacedCursor, can_pipeline
+from .connections.poolers import is_behind_pooler
 from .connections.sessions import IDLE_IN_TRANSACTION, connect_beside
-from .execute import Executor, FenceToken, JobId, cursor_of, execute, fetch_values, run
-from .finish import Success, complete_jobs
+from .connections.stateless import UNUSABLE_FUNCTION, warn_of_unusable_function
+from .execute import Executor, FenceToken, JobId, WorkerId, cursor_of, execute, fetch_values, run
+from .finish import EndedJob, Success, complete_jobs
+from .sql import statement
+from .sql.plans import function_calls
 
 _SAVEPOINT: Final = "pgjobs_record"
 
@@ -31,6 +35,9 @@ _BEGIN_RECORD: Final = (
     "SET LOCAL jit = off",
     f"SAVEPOINT {_SAVEPOINT}",
 )
+
+#: The database aliases on which handlers can't call the functions with cached plans.
+_without_functions: Final[set[str]] = set()
 
 
 def begin_record(connection: BaseDatabaseWrapper) -> None:
@@ -45,6 +52,13 @@ def _is_in_worker(connection: BaseDatabaseWrapper) -> bool:
     return getattr(connection, "pgjobs_is_watched", False)
 
 
+def _keeps_plans(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether a function's plan would serve later jobs. If not, it only adds work."""
+    alias, is_persistent = connection.alias, connection.settings_dict["CONN_MAX_AGE"] != 0
+    lasts = is_persistent or bool(getattr(connection, "pool", None)) or is_behind_pooler(alias)
+    return lasts and _is_in_worker(connection) and alias not in _without_functions
+
+
 class _FirstCursor(PrefacedCursor):
     preface = _BEGIN_RECORD
 
@@ -55,6 +69,29 @@ class Recorder:
 
     connection: BaseDatabaseWrapper
     _has_begun: bool = False
+    _calls_functions: bool = False
+
+    def complete(self, success: Success, worker_id: WorkerId) -> list[EndedJob]:
+        """Like ``complete_jobs``, with a cached plan if the connection can use one."""
+        self._calls_functions = _keeps_plans(self.connection)
+        try:
+            return complete_jobs(self, [success], worker_id=worker_id)
+        except ProgrammingError as error:
+            cause = error.__cause__
+            if not (self._calls_functions and isinstance(cause, UNUSABLE_FUNCTION)):
+                raise
+        self.undo()
+        self._calls_functions = False
+        # If the statement fails too, the function was not the cause.
+        ended = complete_jobs(self, [success], worker_id=worker_id)
+        _without_functions.add(self.connection.alias)
+        warn_of_unusable_function(self.connection.settings_dict["NAME"], type(cause))
+        return ended
+
+    def statement(self, name: str) -> str:
+        """Return the text that ``run`` sends for a statement."""
+        text = statement(name)
+        return function_calls().get(text, text) if self._calls_functions else text
 
     def cursor(self) -> Any:
         """Return one of Django's cursors, so that execute wrappers see the statement."""

@@ -19,7 +19,7 @@ from tools.plans import define_function
 
 @pytest.fixture
 def pooled(pooled_alias):
-    stateless._warn_once.cache_clear()
+    stateless.warn_of_unusable_function.cache_clear()
     with connect(pooled_alias, "pgjobs test", SessionOptions(keeps_state=False)) as pooled:
         yield pooled
 

@@ -13,7 +13,11 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus, Outcome
+from django_pgjobs.store import handlers
+from django_pgjobs.store.connections import poolers
+from django_pgjobs.store.connections.stateless import warn_of_unusable_function
 from django_pgjobs.store.finish import Recorded
+from django_pgjobs.store.sql.plans import function_name
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
@@ -21,6 +25,20 @@ from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer
 from tests.worker.running import run_attempt
+
+DEFERRED_TRIGGER = """
+    CREATE TEMPORARY TABLE orders ();
+    CREATE FUNCTION pg_temp.note_settings() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN
+        INSERT INTO auth_group (name)
+        VALUES (current_setting('plan_cache_mode') || ' ' || current_setting('enable_bitmapscan'));
+        RETURN NULL;
+    END $$;
+    CREATE CONSTRAINT TRIGGER noted AFTER INSERT ON orders INITIALLY DEFERRED
+        FOR EACH ROW EXECUTE FUNCTION pg_temp.note_settings();
+    INSERT INTO orders DEFAULT VALUES;
+    SET LOCAL plan_cache_mode = force_custom_plan
+"""
 
 
 @pytest.fixture(params=[True, False], ids=["in a worker", "in a test"])
@@ -179,6 +197,107 @@ def test_a_broken_transaction_is_a_failure(run):
 
     assert outcome.outcome == Outcome.FAILED
     assert Group.objects.count() == 0
+
+
+@pytest.mark.parametrize("run", [True], ids=["in a worker"], indirect=True)
+class TestCachedPlan:
+    function = function_name("finish/complete_jobs")
+
+    @pytest.fixture(autouse=True)
+    def sent(self, monkeypatch):
+        """Keep the handler's connection between jobs. Return whether each record was a call."""
+        wrapper, sent = connections["default"], []
+
+        def note(execute, sql, *args):
+            if "pgjobs complete_jobs" in sql:
+                sent.append(self.function in sql)
+            return execute(sql, *args)
+
+        wrapper.close()
+        monkeypatch.setitem(wrapper.settings_dict, "CONN_MAX_AGE", None)
+        monkeypatch.setattr(handlers, "_without_functions", set())
+        warn_of_unusable_function.cache_clear()
+        with wrapper.execute_wrapper(note):
+            yield sent
+        wrapper.close()
+
+    def test_a_success_is_not_planned_each_time(self, run):
+        counts = []
+
+        def note(notice):
+            counts[-1] += ":relationOids (" in " ".join((notice.message_detail or "").split())
+
+        def handler():
+            with connections["default"].cursor() as cursor:
+                cursor.execute(
+                    "SET LOCAL client_min_messages = log; SET LOCAL debug_print_plan = on"
+                )
+                if not counts:
+                    cursor.connection.add_notice_handler(note)
+            counts.append(0)
+
+        # Autovacuum may invalidate a plan at any time.
+        for _ in range(5):
+            assert isinstance(run(handler), Recorded)
+
+        assert counts[0] > 0 == min(counts)
+
+    def test_a_session_that_ends_with_its_job_sends_the_statement(self, run, sent, monkeypatch):
+        monkeypatch.setitem(connections["default"].settings_dict, "CONN_MAX_AGE", 0)
+        monkeypatch.setattr(poolers, "_pooled", set())
+
+        assert isinstance(run(writer()), Recorded)
+        assert sent == [False]
+
+    def test_a_deferred_trigger_has_the_handlers_planner_settings(self, run, sent):
+        def handler():
+            with connections["default"].cursor() as cursor:
+                cursor.execute(DEFERRED_TRIGGER)
+
+        assert isinstance(run(handler), Recorded)
+        assert (sent, Group.objects.get().name) == ([True], "force_custom_plan on")
+
+    def test_a_missing_function_is_tried_once(self, run, sent, connection, caplog):
+        connection.execute(f"ALTER FUNCTION {self.function} RENAME TO out_of_the_way")
+        try:
+            run(writer("first"))
+            run(writer("second"))
+        finally:
+            connection.execute(f"ALTER FUNCTION out_of_the_way RENAME TO {self.function}")
+
+        assert (CompletedJob.objects.count(), Group.objects.count()) == (2, 2)
+        assert sent == [True, False, False]
+        assert caplog.text.count("migrate") == 1
+
+    def test_a_role_needs_no_grant_for_the_function(self, run, connection, caplog):
+        role = f"{connection.info.dbname}_atomic"
+        connection.execute(f"CREATE ROLE {role} IN ROLE pg_read_all_data, pg_write_all_data")
+        connection.execute(f"REVOKE EXECUTE ON FUNCTION {self.function} FROM PUBLIC")
+        try:
+            run(writer(role=role))
+        finally:
+            connection.execute(f"GRANT EXECUTE ON FUNCTION {self.function} TO PUBLIC")
+            connection.execute(f"DROP ROLE {role}")
+
+        assert (CompletedJob.objects.count(), Group.objects.count()) == (1, 1)
+        assert "EXECUTE" in caplog.text
+
+    def test_a_missing_grant_on_a_table_leaves_the_plan_on(self, run, sent):
+        assert run(writer("refused", role="pg_read_all_data")).outcome is Outcome.FAILED
+        assert isinstance(run(writer()), Recorded)
+
+        assert (sent, Group.objects.count()) == ([True, False, True], 1)
+
+
+def writer(name="effect", role="NONE"):
+    """Return a handler that writes a row, and leaves the rest of its transaction to a role."""
+
+    def handler():
+        Group.objects.create(name=name)
+        with connections["default"].cursor() as cursor:
+            cursor.execute(f"SET LOCAL ROLE {role}")
+
+    return handler
 
 
 def test_an_atomic_coroutine_is_rejected():

@@ -47,6 +47,9 @@ SET_SNAPSHOT: Final = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONL
 #: Results before the first of a statement: those of the isolation level and of the settings.
 _FIRST: Final = 2
 
+#: The errors after which a statement may work although its function doesn't.
+UNUSABLE_FUNCTION: Final = (errors.UndefinedFunction, errors.InsufficientPrivilege)
+
 
 class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
     """Sends a statement outside a transaction as a transaction of its own, in one message."""
@@ -65,14 +68,12 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
             return self._send(connection, statements)
         try:
             return self._send(connection, calls)
-        except errors.UndefinedFunction:
-            remedy = "Run manage.py migrate"
-        except errors.InsufficientPrivilege:
-            remedy = f"Grant EXECUTE on the functions {PREFIX}* to this process's database role"
+        except UNUSABLE_FUNCTION as error:
+            cause = type(error)
         # Nothing was committed. If the statements fail too, the functions were not the cause.
         self._send(connection, statements)
         connection.calls_functions = False
-        _warn_once(connection.info.dbname, remedy)
+        warn_of_unusable_function(connection.info.dbname, cause)
         return self
 
     def _send(
@@ -158,12 +159,14 @@ def execute_together(
 
 
 @cache
-def _warn_once(database: str, remedy: str) -> None:
+def warn_of_unusable_function(database: str, cause: type[psycopg.Error]) -> None:
+    """Log once how to get the cached plans back."""
+    grant = f"Grant EXECUTE on the functions {PREFIX}* to this process's database role"
     logger.warning(
-        "Cached plans are unavailable in database %r, so claims use more of the server's CPU. "
+        "Cached plans are unavailable in database %r, so jobs use more of the server's CPU. "
         "%s, then restart the process.",
         database,
-        remedy,
+        "Run manage.py migrate" if cause is errors.UndefinedFunction else grant,
     )
 
 

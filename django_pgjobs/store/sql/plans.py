@@ -1,7 +1,7 @@
-"""Cached plans behind a pooler: the most frequent statements also exist as PL/pgSQL functions.
+"""Cached plans: the most frequent statements also exist as PL/pgSQL functions.
 
-Nothing can be prepared there, and planning a claim takes ten times as long as running it. But a
-server session keeps the plans of a function's statements, whichever client calls it.
+Nothing can be prepared behind a pooler or on a handler's connection, and planning takes up to ten
+times as long as running. But a server session keeps the plans of a function's statements.
 
 ``make plans`` generates the functions from the SQL files. Each name has a hash of the statement,
 so a release can never call another release's version of it.
@@ -30,10 +30,17 @@ PLANNED: Final = (
     "maintain/find_maintenance_work",
 )
 
+#: For a function that also runs in a handler's transaction. Its settings end when it returns.
+OWN_SETTINGS: Final = {
+    "finish/complete_jobs": (
+        "\nSET plan_cache_mode = force_generic_plan SET enable_bitmapscan = off"
+    )
+}
+
 
 def function_name(name: str) -> str:
     """Return the name of the function whose body is the statement ``name``."""
-    digest = sha256(statement(name).encode()).hexdigest()
+    digest = sha256((statement(name) + OWN_SETTINGS.get(name, "")).encode()).hexdigest()
     return f"{PREFIX}{name.rpartition('/')[2]}_{digest[:8]}"
 
 
@@ -51,4 +58,6 @@ def function_calls() -> dict[str, str]:
 def _call(name: str) -> str:
     comment, end, _ = statement(name).partition("*/")
     arguments = ", ".join(f"%({key})s::{kind}" for key, kind in parameter_types(name).items())
-    return f"{comment}{end} SELECT * FROM {function_name(name)}({arguments})"  # noqa: S608
+    # FOR UPDATE keeps a read/write-splitting proxy from sending this to a standby.
+    call = f"SELECT * FROM {function_name(name)}({arguments}) FOR UPDATE"  # noqa: S608
+    return f"{comment}{end} {call}"

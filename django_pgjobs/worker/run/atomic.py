@@ -27,7 +27,7 @@ from ...exceptions import LeaseLost
 from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId
-from ...store.finish import EndedJob, Recorded, Success, complete_jobs
+from ...store.finish import EndedJob, Recorded, Success
 from ...store.handlers import (
     Recorder,
     begin_record,
@@ -115,12 +115,12 @@ def _save_receipt(connection: BaseDatabaseWrapper, success: Success) -> bool:
 def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list[EndedJob]:
     for _ in range(_TRIES - 1):
         try:
-            return complete_jobs(recorder, [success], worker_id=worker_id)
+            return recorder.complete(success, worker_id)
         except IntegrityError as error:
             if not isinstance(error.__cause__, CheckViolation):
                 raise
             recorder.undo()
-    return complete_jobs(recorder, [success], worker_id=worker_id)
+    return recorder.complete(success, worker_id)
 
 
 def _check(success: Success, found: list[bool]) -> None:
