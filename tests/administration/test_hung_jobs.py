@@ -128,6 +128,17 @@ def test_the_handlers_transaction_is_ended_at_the_commit(connection, other):
         other.execute("SELECT 1")
 
 
+def test_a_transaction_from_before_the_attempt_is_left_alone(connection, other):
+    job = factories.running_job()
+    other.execute("BEGIN")
+    other.execute(f"{comment_of(job.id)} SELECT 1")
+    ActiveJob.objects.update(locked_at=factories.server_now())
+
+    assert operations.force_stop(job)
+
+    assert other.execute("SELECT 1").fetchone() == (1,)
+
+
 def test_a_query_is_cancelled_but_its_session_is_kept(connection, other):
     job, next_job = factories.running_job(), factories.running_job()
     waits_for = "SELECT wait_event = 'PgSleep' FROM pg_stat_activity WHERE pid = %s"
@@ -154,7 +165,8 @@ def test_a_transaction_that_outlasts_its_cancelled_query_is_terminated(connectio
         query = thread.submit(other.execute, f"{comment_of(job.id)} SELECT pg_sleep({PATIENCE})")
         wait_until(lambda: connection.execute(waits_for, [pid]).fetchone()[0], "the query runs")
         operations.force_stop(job, run_again=True)
-        assert isinstance(query.exception(), psycopg.errors.QueryCanceled)
+        # On a busy machine, the session may be terminated before it notices the cancellation.
+        assert isinstance(query.exception(), psycopg.OperationalError)
 
     connection.execute("SELECT pg_advisory_xact_lock(1)")
     other.close()
