@@ -7,6 +7,7 @@ import sys
 import threading
 from contextvars import Context
 from dataclasses import replace
+from datetime import timedelta
 from types import ModuleType
 
 import pytest
@@ -26,7 +27,10 @@ from django_pgjobs.exceptions import (
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.pools.pool import Routing
+from django_pgjobs.worker.pools.process_runner import ProcessOptions, ProcessRunner
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.app.jobs import noop
+from tests.worker.test_execution import attempt_of
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("declare")]
 
@@ -247,11 +251,13 @@ def test_a_django_click_command_runs(nightly, monkeypatch, line, printed, error)
 )
 def test_a_fresh_process_is_opt_in(settings, is_isolated, pool, expected):
     settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
-    declared = schedule_command("check", cron="@daily", pool=pool)
+    declared = schedule_command("check", cron="@daily", pool=pool, name="tests.job")
+    options = ProcessOptions(worker_id="w", grace=timedelta(0), max_jobs=None, max_memory=None)
+    runner = ProcessRunner(options, registry, DeadlineWatch())
 
     chosen = Routing(registry, "threads", ["threads", "processes"]).pool_of(declared.name)
 
-    assert (chosen, declared.definition.needs_fresh_process) == expected
+    assert (chosen, runner.needs_fresh_process(attempt_of())) == expected
 
 
 def test_the_process_pool_is_occasional_while_only_commands_use_it(settings):

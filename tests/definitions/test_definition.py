@@ -356,3 +356,14 @@ def test_arguments_that_do_not_satisfy_the_schema_are_rejected(function, schema,
 def test_a_schema_with_more_fields_than_the_handler_takes_is_rejected():
     with pytest.raises(InvalidPayload, match=r"schema .*x\(number\).*'lines'"):
         define(take_number, schema=Order).bind((7,), {})
+
+
+@pytest.mark.parametrize("max_attempts", [1, 2])
+def test_only_a_foreign_task_with_one_attempt_runs_at_most_once(max_attempts):
+    class Task(JobDefinition):
+        is_foreign = True
+
+    task = Task(name="x", function=handler, max_attempts=max_attempts)
+
+    assert task.runs_at_most_once is (max_attempts == 1)
+    assert not define(max_attempts=max_attempts).runs_at_most_once

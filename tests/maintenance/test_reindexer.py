@@ -56,12 +56,19 @@ def bloated(connection):
     connection.execute("VACUUM jobs_active")
 
 
-def test_bloated_indexes_are_rebuilt_one_at_a_time(reindexer, connection, bloated):
+def test_bloated_indexes_are_rebuilt_one_at_a_time_largest_first(reindexer, connection, bloated):
+    query = """
+        SELECT indexrelid::regclass::text, pg_relation_size(indexrelid)
+        FROM pg_index WHERE indrelid = 'jobs_active'::regclass
+    """
+    sizes = dict(connection.execute(query).fetchall())
+
     first = rebuilt(reindexer, connection)
     second = rebuilt(reindexer, connection)
 
     assert len(first) == len(second) == 1
     assert first != second
+    assert sizes[first[0]] == max(sizes.values())
     assert size_of(connection, first[0]) <= 16_384
 
 

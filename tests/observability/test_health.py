@@ -258,6 +258,23 @@ def test_an_unresponsive_worker_with_jobs_in_flight(running):
     assert all(value in problem.text for value in ("7711", "media-2", "2 jobs"))
 
 
+def test_an_unresponsive_worker_names_first_the_job_that_has_crashed_most(running):
+    factories.JobWorkerFactory(worker_id="dead", hostname="a", pid=1, heartbeat_at=ago(minutes=3))
+    for name, losses in (("mail", 0), ("render", 2), ("export", 1)):
+        factories.running_job(worker="dead", job_name=name, losses=losses)
+
+    (problem,) = problems_of(running)
+
+    assert "In flight: render, export, mail." in problem.detail
+
+
+def test_the_largest_group_of_expired_jobs_comes_first(running):
+    for name in ("mail", "render", "render"):
+        factories.cancelled_job(fingerprint="expired", job_name=name)
+
+    assert problems_of(running)[0].text.startswith("2 render jobs ")
+
+
 def test_an_open_breaker_and_the_jobs_that_it_blocks(running):
     factories.BreakerFactory(name="mail")
     factories.BreakerFactory(name="bank", state="open", reason="They are closed.")

@@ -10,7 +10,7 @@ from django.db import connection, transaction
 from django.db.models import Model, QuerySet
 from django.db.models.signals import post_save
 
-from django_pgjobs import JobContext, enqueue_many
+from django_pgjobs import JobContext, enqueue_many, get_job
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.producer.test_full_replace import from_outside
@@ -101,6 +101,22 @@ def test_a_superseded_job_has_no_next_run(declare):
     run_jobs(max_jobs=1)
 
     assert not ActiveJob.objects.exists()
+
+
+def test_cancelling_a_superseded_job_spares_the_next_run_that_replace_has_changed(declare):
+    @declare(unique_by=[])
+    def crawl(context: JobContext, page: int) -> None:
+        pages.append(page)
+        if page == 1:
+            crawl.enqueue(2)
+            from_outside(crawl.using(replace=True), 100)
+            get_job(context.id).cancel()
+
+    pages = []
+    crawl.enqueue(1)
+    run_jobs()
+
+    assert pages == [1, 100]
 
 
 @pytest.mark.parametrize("way", ["commit hook", "async receiver", "save", "update"])

@@ -1,4 +1,4 @@
-"""What the reports of small, successful jobs cost a worker."""
+"""What the reports of successful jobs cost a worker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from django_pgjobs.definitions.attempts.context import captured_log
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.store.finish import EndedJob, Success
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
@@ -53,6 +53,18 @@ def test_the_pools_pause_until_small_jobs_are_logged(finish, caplog):
     assert not had_room
     assert reports.wait_for_room(0)
     assert sum(hasattr(record, "outcome") for record in caplog.records) == 1100
+
+
+@pytest.mark.parametrize(("jobs", "size"), [(20, 20_000), (1, 20_000_000)])
+def test_neither_a_few_medium_results_nor_a_huge_one_pause_the_pools(finish, jobs, size):
+    attempts, reports = [finish() for _ in range(jobs)], ReportThread()
+    reports.start()
+    for attempt in attempts:
+        reports.expect(attempt, Success(*attempt.key, "x" * size))
+    has_room = reports.wait_for_room(0)
+    reports.stop(timeout=PATIENCE)
+
+    assert has_room
 
 
 def test_a_report_is_not_added_to_the_log_that_is_already_stored(finish, caplog):

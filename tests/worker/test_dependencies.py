@@ -102,6 +102,18 @@ class TestAfter:
         error_class = CompletedJob.objects.get(pk=third.id).error_class
         assert error_class == "django_pgjobs.exceptions.DependencyNotMet"
 
+    def test_a_job_down_a_failed_chain_still_waits_for_its_other_parent(self, worker):
+        first, other = noop.enqueue(), noop.enqueue()
+        second = noop.using(after=first).enqueue()
+        last = noop.using(after=[second, other]).enqueue()
+        begun = {job.id: job for job in worker.begin()}
+
+        die(worker, begun[first.id])
+        assert held() == {last.id: f"job {other.id}"}
+
+        worker.end(begun[other.id])
+        assert fate(last) == ("cancelled", f"Not run, because job {second.id} did not succeed.")
+
     @pytest.mark.parametrize(("fails", "runs"), [(True, True), (False, False)])
     def test_a_job_can_run_only_after_a_failure(self, worker, fails, runs):
         parents = [noop.enqueue(), noop.enqueue()]

@@ -211,6 +211,14 @@ def test_nothing_is_left_of_a_group_when_its_jobs_have_finished(connection, work
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (0,)
 
 
+def test_the_pruner_asks_for_another_turn_while_its_batches_are_full(connection):
+    operations.cancel(None, [enqueue() for _ in range(3)])
+
+    reports = [GatePruner().run_once(connection, batch_size=2) for _ in range(2)]
+
+    assert [report.is_full for report in reports] == [True, False]
+
+
 def test_a_bulk_insert_keeps_its_order_when_some_jobs_are_unique(worker, declare):
     @declare(unique_for=HOUR)
     def open_day() -> None: ...

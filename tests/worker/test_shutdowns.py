@@ -10,6 +10,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import Cancel
+from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ProcessDied
 from django_pgjobs.maintenance.reaper import Reaper
@@ -121,6 +122,22 @@ class TestSignals:
 
         assert run(is_draining=True) == "failed"
         assert CompletedJob.objects.get().status == "dead"
+
+    @pytest.mark.parametrize(("max_attempts", "is_cancelled"), [(1, False), (2, True)])
+    def test_a_job_that_cannot_run_again_waits_for_no_signal(
+        self, declare, run, max_attempts, is_cancelled
+    ):
+        @declare(max_attempts=max_attempts)
+        def export(context):
+            if is_cancelled:
+                tell_to_stop(context, StopReason.CANCELLED)
+            convert()
+
+        export.enqueue()
+        signal = LateSignal()
+
+        assert run(lambda: signal) != "released"
+        assert not signal.is_set()
 
     def test_a_job_that_always_causes_a_shutdown_dies(self, declare, run):
         declare(max_attempts=2)(convert).enqueue()

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from time import monotonic
 
 import psycopg
 import pytest
 
+import django_pgjobs
 from django_pgjobs import RetryBudget
 from django_pgjobs.administration.operations import close_breaker, open_breaker
 from django_pgjobs.administration.probes import probe_breaker
@@ -105,6 +107,20 @@ def test_outcomes_are_counted_and_written_once(connection, tally):
     tally.exchange_if_due(connection)
 
     assert counts(connection) == [("breaker bank", 2, 2), ("job pay", 2, 2)]
+
+
+@pytest.mark.parametrize(("is_watched", "successes"), [(False, 0), (True, 1)])
+def test_a_key_counts_every_failure_but_successes_only_while_it_is_watched(
+    connection, registry, tally, is_watched, successes
+):
+    breaker = django_pgjobs.Breaker("mail", per_tenant=True)
+    registry.add(JobDefinition(name="post", function=post, breaker=breaker))
+    job = replace(claimed("post"), breaker="mail/7", is_watched=is_watched)
+
+    tally.note([(job, Success(1, 1, None)), (job, ending())])
+    tally.exchange_if_due(connection)
+
+    assert counts(connection) == [("breaker mail/7", successes, 1)]
 
 
 @pytest.mark.parametrize(
