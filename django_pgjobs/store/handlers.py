@@ -85,7 +85,7 @@ class Recorder:
         # If the statement fails too, the function was not the cause.
         ended = complete_jobs(self, [success], worker_id=worker_id)
         _without_functions.add(self.connection.alias)
-        warn_of_unusable_function(self.connection.settings_dict["NAME"], type(cause))
+        warn_of_unusable_function(self.connection.settings_dict["NAME"], cause.sqlstate)
         return ended
 
     def statement(self, name: str) -> str:

@@ -69,11 +69,11 @@ class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
         try:
             return self._send(connection, calls)
         except UNUSABLE_FUNCTION as error:
-            cause = type(error)
+            sqlstate = error.sqlstate
         # Nothing was committed. If the statements fail too, the functions were not the cause.
         self._send(connection, statements)
         connection.calls_functions = False
-        warn_of_unusable_function(connection.info.dbname, cause)
+        warn_of_unusable_function(connection.info.dbname, sqlstate)
         return self
 
     def _send(
@@ -159,14 +159,14 @@ def execute_together(
 
 
 @cache
-def warn_of_unusable_function(database: str, cause: type[psycopg.Error]) -> None:
+def warn_of_unusable_function(database: str, sqlstate: str | None) -> None:
     """Log once how to get the cached plans back."""
     grant = f"Grant EXECUTE on the functions {PREFIX}* to this process's database role"
     logger.warning(
         "Cached plans are unavailable in database %r, so jobs use more of the server's CPU. "
         "%s, then restart the process.",
         database,
-        "Run manage.py migrate" if cause is errors.UndefinedFunction else grant,
+        "Run manage.py migrate" if sqlstate == errors.UndefinedFunction.sqlstate else grant,
     )
 
 
