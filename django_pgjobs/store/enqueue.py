@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
+from functools import cache, partial
 from hashlib import sha256
+from itertools import islice, starmap
 from operator import attrgetter
 from typing import Any, Final
 
@@ -32,8 +34,7 @@ _COPY: Final = (
     "/* pgjobs copy_jobs */ COPY jobs_active (id, epoch, created_at, scheduled_at, expires_at, "
     f"status, priority_worth, {', '.join(column.name for column in _COPIED)}, payload) FROM STDIN"
 )
-_copied_values: Final = attrgetter(*(column.field for column in _COPIED))
-_all_but_payload: Final = attrgetter(*(name for name in WRITTEN if name != "payload"))
+_timed_by: Final = attrgetter("queue", "scheduled_at", "delay", "expires_at", "expires_in")
 
 #: Lines per write. The server processes them while the next ones are built.
 _LINES_AT_ONCE: Final = 100
@@ -84,6 +85,12 @@ class ReservedIds:
     def now(self) -> datetime:
         """The server's clock."""
         return _UNIX_EPOCH + timedelta(microseconds=self.microseconds)
+
+    def worth_of(self, queue: str) -> int:
+        """Return the worth of one priority step in a queue."""
+        if self.aging_queues and self.priority_worth and queue in self.aging_queues:
+            return self.priority_worth[self.aging_queues.index(queue)]
+        return STRICT
 
 
 #: The worth of one priority step in a queue without aging: two thousand years.
@@ -176,37 +183,46 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
             part = slice(start, start + _ROWS_AT_ONCE)
             enqueue_jobs(connection, jobs[part], reserved.ids[part])
         return reserved.ids
-    worth = dict(zip(reserved.aging_queues or (), reserved.priority_worth or (), strict=True))
-    # Jobs of one definition and with the same options differ in id and payload only.
-    middles: dict[tuple[object, ...], str] = {}
-    lines = []
+    lines = _lines(jobs, reserved)
     with details_hidden(), connection.cursor() as cursor, cursor.copy(_COPY) as copy:
-        for job_id, job in zip(reserved.ids, jobs, strict=True):
-            shared = _all_but_payload(job)
-            middle = middles.get(shared)
-            if middle is None:
-                middle = _middle_of_line(job, reserved, worth.get(job.queue, STRICT))
-                middles[shared] = middle
-            lines.append(f"{job_id}\t{middle}\t{_escaped(job.payload)}\n")
-            if len(lines) == _LINES_AT_ONCE:
-                copy.write("".join(lines))
-                lines.clear()
-        copy.write("".join(lines))
+        while some := "\n".join(islice(lines, _LINES_AT_ONCE)):
+            copy.write(f"{some}\n")
     return reserved.ids
 
 
-def _middle_of_line(job: NewJob, reserved: ReservedIds, priority_worth: int) -> str:
-    """Return the columns between id and payload, in COPY's text format."""
+def _lines(jobs: Sequence[NewJob], reserved: ReservedIds) -> Iterator[str]:
+    """Return the rows in COPY's text format. A value that jobs share is formatted only once."""
+    text, timing = cache(_text), cache(partial(_timing, reserved))
+    columns = (
+        map(str, reserved.ids),
+        starmap(timing, map(_timed_by, jobs)),
+        *(map(text, map(attrgetter(column.field), jobs)) for column in _COPIED),
+        map(_escaped, map(attrgetter("payload"), jobs)),
+    )
+    return map("\t".join, zip(*columns, strict=True))
+
+
+def _timing(  # noqa: PLR0917 - the values of _timed_by
+    reserved: ReservedIds,
+    queue: str,
+    scheduled_at: datetime | None,
+    delay: timedelta | None,
+    expires_at: datetime | None,
+    expires_in: timedelta | None,
+) -> str:
+    """Return the columns from epoch to priority_worth."""
     # The server's clock, as reserve_ids read it, decides what is due.
     now = reserved.now
-    due = job.scheduled_at or (now + job.delay if job.delay else now)
-    expires_at = job.expires_at or (due + job.expires_in if job.expires_in else None)
+    due = scheduled_at or (now + delay if delay else now)
+    expires_at = expires_at or (due + expires_in if expires_in else None)
     status = JobStatus.SCHEDULED if due > now else JobStatus.PENDING
-    computed = (reserved.epoch, now, due, expires_at, status.value, priority_worth)
-    columns = computed + _copied_values(job)
+    columns = (reserved.epoch, now, due, expires_at, status.value, reserved.worth_of(queue))
+    return "\t".join(map(_text, columns))
+
+
+def _text(value: object) -> str:
     # Strings stay as they are: str() of an enum member would be its name.
-    texts = (value if isinstance(value, str | None) else str(value) for value in columns)
-    return "\t".join(r"\N" if text is None else _escaped(text) for text in texts)
+    return r"\N" if value is None else _escaped(value) if isinstance(value, str) else str(value)
 
 
 def _escaped(text: str) -> str:
