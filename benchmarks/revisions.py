@@ -1,29 +1,40 @@
 """``revisions``: regression check of the working tree against another commit, in turns.
 
-Each side has its own database, with its own schema, and its own processes. Both have bare
-settings, because an older commit may not know the recommended ones.
+Each side has its own database, with its own schema, and its own processes. Each has the
+settings that its own commit recommends.
 """
 
 from __future__ import annotations
 
 import shutil
 import subprocess
-from collections.abc import Callable, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Any, Final
+
+import psycopg
 
 from .context import Context
 from .database import database
 from .peers.probe import VARIABLE
-from .processes import CHECKOUT, ask, python, running
+from .processes import CHECKOUT, ask, python, running, wait_until
 from .turns import ratio_of, take_turns, time_sliced
+from .usage import cpu_seconds, is_postgres, main_thread_seconds
 
 #: Functions of stopwatch.py.
-_STEPS: Final = ("enqueue", "enqueue_in_atomic", "enqueue_in_bulk", "claim", "complete")
+_STEPS: Final = ("enqueue", "enqueue_in_atomic", "enqueue_in_bulk", "claim", "complete", "wake_up")
+
+_COLUMNS: Final = ("what", "old", "new", "ratio", "margin")
+
+_BACKENDS: Final = """
+SELECT pid FROM pg_stat_activity
+WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()
+"""
 
 
 class Side:
@@ -34,44 +45,104 @@ class Side:
         variables = {
             "DATABASE_URL": url,
             "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
-            "BENCHMARK_BARE": "1",
             VARIABLE: f"{stack.enter_context(TemporaryDirectory())}/waits",
         }
         start = partial(running, environment=variables, checkout=checkout)
-        self.worker = partial(start, python("-m", "django", "pgjobs_worker"))
+        self.worker = lambda *options: start(python("-m", "django", "pgjobs_worker", *options))
         stopwatch = start(python("-m", "benchmarks.stopwatch"), output=subprocess.PIPE)
-        self.time = partial(ask, stack.enter_context(stopwatch))
+        self.producer = stack.enter_context(stopwatch)
+        self.time = partial(ask, self.producer)
+
+
+Sides = Mapping[str, Side]
 
 
 def run(context: Context) -> None:
     """Measure, print and record the ratios."""
+    cases = context.cases_of(CASES)
     with ExitStack() as stack:
         old = _check_out(context.revision, Path(stack.enter_context(TemporaryDirectory())))
         sides = {
             name: Side(stack, checkout, stack.enter_context(database(context.server_url, name)))
             for name, checkout in (("old", old), ("new", CHECKOUT))
         }
+        for case in cases:
+            for side in sides.values():
+                side.time("clear")
+            with ExitStack() as workers:
+                _CASES.get(case, partial(_compare_step, case))(context, sides, workers)
+    if "revisions" in context.report.results:
+        title = f"revisions: jobs/s of the working tree and of {context.revision}"
+        context.report.print_table("revisions", f"{title} (goal: ratio ≥ 0.97)", _COLUMNS)
+    if "revisions_cpu" in context.report.results:
+        context.report.print_table(
+            "revisions_cpu", "revisions: CPU per job for 1,000 tenants, in microseconds", _COLUMNS
+        )
 
-        def compare(step: str) -> None:
-            _compare(context, step, {name: partial(sides[name].time, step) for name in sides})
 
-        for step in _STEPS:
-            compare(step)
-        workers = {name: stack.enter_context(side.worker()) for name, side in sides.items()}
-        compare("wake_up")
-        sliced = {name: time_sliced(workers[name], side.url) for name, side in sides.items()}
-        _compare(context, "worker", {name: stack.enter_context(sliced[name]) for name in sides})
-    context.report.print_table(
-        "revisions",
-        f"revisions: jobs/s of the working tree and of {context.revision} (goal: ratio ≥ 0.97)",
-        ["what", "old", "new", "ratio", "margin"],
-    )
+def _compare_step(step: str, context: Context, sides: Sides, stack: ExitStack) -> None:
+    if step == "wake_up":
+        for side in sides.values():
+            stack.enter_context(side.worker())
+    _compare(context, step, {name: partial(side.time, step) for name, side in sides.items()})
+
+
+def _compare_workers(context: Context, sides: Sides, stack: ExitStack) -> None:
+    ways = {
+        name: stack.enter_context(time_sliced(stack.enter_context(side.worker()), side.url))
+        for name, side in sides.items()
+    }
+    _compare(context, "worker", ways)
+
+
+def _compare_cpu(context: Context, sides: Sides, stack: ExitStack) -> None:
+    ways = {}
+    for name, side in sides.items():
+        connection = stack.enter_context(psycopg.connect(side.url, autocommit=True))
+        if not is_postgres(connection.info.backend_pid):
+            print("revisions: cpu is left out, it needs Linux and a server on this machine")
+            return
+        worker = stack.enter_context(side.worker("--maintain"))
+        ways[name] = partial(_cpu_per_job, side, worker.pid, connection)
+    turns = take_turns(ways, context.pick(40, 15))
+    for what in turns["new"][0]:
+        costs = {name: [turn[what] for turn in turns[name]] for name in turns}
+        context.report.add("revisions_cpu", _row(what, costs))
+
+
+def _cpu_per_job(side: Side, worker: int, connection: psycopg.Connection[Any]) -> dict[str, float]:
+    """Return the microseconds that each job of one turn costs, from its enqueue to its history."""
+
+    def read() -> dict[tuple[str, int], float]:
+        backends = connection.execute(_BACKENDS).fetchall()
+        return {
+            ("producer", 0): main_thread_seconds(side.producer.pid),
+            ("worker", 0): cpu_seconds(worker),
+            **{("server", pid): main_thread_seconds(pid) for (pid,) in backends},
+        }
+
+    before, jobs = read(), side.time("enqueue_for_tenants")
+    wait_until(lambda: not connection.execute("SELECT FROM jobs_active LIMIT 1").rowcount)
+    costs = defaultdict[str, float](float)
+    for key, seconds in read().items():
+        costs[key[0]] += (seconds - before.get(key, 0.0)) / jobs * 1e6
+    return {**costs, "total": sum(costs.values())}
+
+
+_CASES: Final[Mapping[str, Callable[[Context, Sides, ExitStack], None]]] = {
+    "cpu": _compare_cpu,
+    "worker": _compare_workers,
+}
+CASES: Final = (*_STEPS, *_CASES)
 
 
 def _compare(context: Context, what: str, ways: Mapping[str, Callable[[], float]]) -> None:
-    rates = take_turns(ways, context.pick(80, 15))
-    row = {"what": what} | {name: median(values) for name, values in rates.items()}
-    context.report.add("revisions", row | ratio_of(rates["new"], rates["old"]))
+    context.report.add("revisions", _row(what, take_turns(ways, context.pick(80, 15))))
+
+
+def _row(what: str, figures: Mapping[str, Sequence[float]]) -> dict[str, Any]:
+    row = {"what": what} | {name: median(values) for name, values in figures.items()}
+    return row | ratio_of(figures["new"], figures["old"])
 
 
 def _check_out(revision: str, folder: Path) -> Path:

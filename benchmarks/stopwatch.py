@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
+from itertools import cycle, islice
 from pathlib import Path
 from random import uniform
 from statistics import median
@@ -29,6 +30,11 @@ _SINGLES: Final = 50
 _BULK: Final = 1_000
 _BATCH: Final = 200
 
+#: One second of ``enqueue_for_tenants``, at a rate that a slow machine keeps up with.
+_TENANTS: Final = 1_000
+_RATE: Final = 3_000
+_AT_ONCE: Final = 250
+
 
 class Steps:
     """What can be timed."""
@@ -38,8 +44,14 @@ class Steps:
 
         PgJobs().setup()
         self._stamp = jobs.stamp
+        self._tenants = cycle([jobs.nothing.using(tenant=n + 1) for n in range(_TENANTS)])
         self._connection = connect("default", "benchmark")
         self._claimer = make_claimer("stopwatch", seed=1)
+
+    def clear(self) -> float:
+        """Remove the jobs of earlier steps."""
+        clear(self._connection)
+        return 0
 
     def enqueue(self) -> float:
         """Single jobs in autocommit."""
@@ -53,6 +65,14 @@ class Steps:
         """Many at once, their preparation included."""
         prepare = self._stamp.prepare
         return _BULK * _rate(lambda: enqueue_many(prepare(sent_at=n) for n in range(_BULK)), 2)
+
+    def enqueue_for_tenants(self) -> float:
+        """A steady load for a running worker."""
+        began = monotonic()
+        for sent in range(0, _RATE, _AT_ONCE):
+            sleep(max(0, began + sent / _RATE - monotonic()))
+            enqueue_many(job.prepare() for job in islice(self._tenants, _AT_ONCE))
+        return _RATE
 
     def claim(self) -> float:
         """Claims without a worker."""

@@ -9,6 +9,11 @@ from typing import Final
 HAS_PROC: Final = Path("/proc/self/schedstat").exists()
 
 
+def is_postgres(pid: int) -> bool:
+    """Return whether a server's process runs on this machine, under this ID."""
+    return HAS_PROC and Path(f"/proc/{pid}").exists() and _read(pid, "comm").startswith("post")
+
+
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of all threads of a process, to a clock tick."""
     fields = _read(pid, "stat").rpartition(")")[2].split()
