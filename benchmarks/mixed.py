@@ -25,6 +25,7 @@ from .peers.probe import read_waits
 from .peers.program import Program
 from .processes import wait_until
 from .report import Cell
+from .shares import measure_shares
 from .turns import ratio_of, take_turns, time_sliced
 from .worker import worker
 
@@ -36,6 +37,8 @@ class Load(NamedTuple):
     seconds: float
     processes: int = 0
 
+
+CASES: Final = ("waits", "shares", "backfill")
 
 _PROCESSES: Final = 2
 
@@ -52,7 +55,13 @@ _PAUSE: Final = (0.1, 0.3)
 
 
 def run(context: Context) -> None:
-    """Measure, print and record the waits in each queue, and what fairness costs a backfill."""
+    """Measure, print and record the waits, the shares, and what fairness costs a backfill."""
+    cases = dict(zip(CASES, (_measure_waits, measure_shares, _measure_backfill), strict=True))
+    for case in context.cases_of(CASES):
+        cases[case](context)
+
+
+def _measure_waits(context: Context) -> None:
     with ExitStack() as stack:
         entries = set_up(stack, context, list(_peers(stack, context)))
         for name, load in _LOADS.items():
@@ -71,7 +80,6 @@ def run(context: Context) -> None:
         "mixed: the wait of a short job, one worker",
         ["load", "queue", "version", "started", "median ms", "max ms"],
     )
-    _measure_backfill(context)
 
 
 def _peers(stack: ExitStack, context: Context) -> Iterator[Peer]:

@@ -36,6 +36,7 @@ __all__ = [
     "get_connection",
     "get_settings",
     "get_shards",
+    "has_concurrency",
 ]
 
 
@@ -77,6 +78,11 @@ def get_settings() -> PgJobsSettings:
 def get_connection() -> BaseDatabaseWrapper:
     """Return Django's connection to the job tables; inside ``on_shard``, to that shard."""
     return connections[get_settings().database]
+
+
+def has_concurrency() -> bool:
+    """Return whether the project has chosen its workers' concurrency."""
+    return "CONCURRENCY" in getattr(settings, "PGJOBS", {})
 
 
 def first_shard() -> str:

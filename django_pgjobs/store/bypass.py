@@ -41,6 +41,8 @@ def list_next_jobs(
     connection: Executor, after_tenants: Mapping[str, int], *, walked: int, default_weight: int
 ) -> list[NextJob]:
     """Return the next jobs of the queues in ``after_tenants``."""
+    if not after_tenants:
+        return []
     params = {
         "queues": list(after_tenants),
         "after_tenants": list(after_tenants.values()),

@@ -112,7 +112,9 @@ def claim_jobs(
         "now": now,
     }
     jobs, seen = _read(run(connection, "claim/claim_jobs", params, binary=True))
-    return _with_caps(Claim(jobs, *seen))
+    claim = Claim(jobs, *seen)
+    note_caps(jobs, set(claim.capped))
+    return claim
 
 
 def claim_jobs_of_tenant(
@@ -137,8 +139,8 @@ def claim_jobs_of_tenant(
     jobs, (served, is_alone, is_capped, is_drained, next_due) = _read(
         run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
     )
-    claim = Claim(
-        jobs=jobs,
+    return Claim(
+        jobs=note_caps(jobs, [served] if is_capped else []),
         last_tenant=served,
         carry=0,
         reach=0.0,
@@ -149,7 +151,6 @@ def claim_jobs_of_tenant(
         is_drained=is_drained,
         next_due=next_due,
     )
-    return _with_caps(claim)
 
 
 def claim_chunk(
@@ -255,11 +256,11 @@ def _read(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any,
 _urgency: Final = attrgetter("claim_order", "id")
 
 
-def _with_caps(claim: Claim) -> Claim:
-    if capped := set(claim.capped):
-        for job in claim.jobs:
-            job.is_capped = job.tenant_id in capped
-    return claim
+def note_caps(jobs: list[ClaimedJob], capped: Collection[int]) -> list[ClaimedJob]:
+    """Mark the jobs of the ``capped`` tenants, and return all."""
+    for job in jobs if capped else ():
+        job.is_capped = job.tenant_id in capped
+    return jobs
 
 
 def mark_idle(connection: Executor, *, worker_id: WorkerId, queues: Collection[str]) -> bool:

@@ -332,7 +332,7 @@ class _QueuesWithJobs(QueueOrder):
         """False, because the queues have just been listed."""
         return False
 
-    def candidates(self) -> list[str]:
+    def candidates(self, *, expects: bool = False) -> list[str]:
         """Return the queues in the order in which to try them."""
         return self._found
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import threading
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass, field
 from enum import IntEnum, auto
@@ -52,6 +53,7 @@ class Attempt:
         scope: The variables of its Sentry scope, which scrubs encrypted arguments.
         end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
         is_withdrawn: It must not start, as under an exhausted limit, so its pool requeues it.
+        is_express: It goes ahead of its pool's prefetched jobs.
         start_by: When the first job of its call expires, if the call had to wait for a slot.
         lock: Guards the phase, the outcome and the unsent signals.
     """
@@ -71,6 +73,7 @@ class Attempt:
     scope: Context | None = None
     end_leftovers: Callable[[JobContext], None] | None = None
     is_withdrawn: bool = False
+    is_express: bool = False
     start_by: float | None = None
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -178,6 +181,21 @@ class Attempt:
         return self.job.losses >= SUSPECT_AFTER
 
 
+def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
+    """Add attempts to those that are waiting for a slot of a pool."""
+    for attempt in attempts:
+        (waiting.appendleft if attempt.is_express else waiting.append)(attempt)
+
+
+def take_all(waiting: deque[Attempt]) -> list[Attempt]:
+    """Remove and return the waiting attempts, while other threads may be taking some."""
+    taken = []
+    with suppress(IndexError):
+        while True:
+            taken.append(waiting.popleft())
+    return taken
+
+
 _IN_CONTEXT = [(column.field, column.name) for column in columns_of(CONTEXT)]
 
 
@@ -224,7 +242,8 @@ class AttemptsInFlight:
         self._aside: set[FenceToken] = set()
         self._given_up: set[FenceToken] = set()
         self._loads = loads
-        self._below_caps: set[int] = set()
+        #: The capped tenants that have had a slot freed since ``take_below_caps``.
+        self.below_caps: set[int] = set()
         self._changed = changed or threading.Condition()
         self._is_woken = False
 
@@ -234,8 +253,7 @@ class AttemptsInFlight:
             for attempt in attempts:
                 self._attempts[attempt.job.fence_token] = attempt
             for pool, calls in _calls_by_pool(attempts):
-                self._loads[pool].add(len(calls))
-                self._loads[pool].forecast.add([one.job.job_name for one in calls])
+                self._loads[pool].add([one.job.job_name for one in calls])
             for attempt in attempts:
                 if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
                     first, start_by = attempt.together[0], monotonic() + attempt.job.expires_in
@@ -273,19 +291,13 @@ class AttemptsInFlight:
         """Note that these capped tenants have a free slot."""
         if tenant_ids:
             with self._changed:
-                self._below_caps |= tenant_ids
+                self.below_caps = self.below_caps | tenant_ids
                 self._is_woken = True
-
-    @property
-    def below_caps(self) -> frozenset[int]:
-        """The capped tenants that have had a slot freed since ``take_below_caps``."""
-        with self._changed:
-            return frozenset(self._below_caps)
 
     def take_below_caps(self) -> set[int]:
         """Return ``below_caps`` and clear it."""
         with self._changed:
-            tenants, self._below_caps = self._below_caps, set()
+            tenants, self.below_caps = self.below_caps, set()
             return tenants
 
     def set_aside(self, attempts: Iterable[Attempt]) -> None:
@@ -302,8 +314,7 @@ class AttemptsInFlight:
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
         counted = [one for one in attempts if one.job.fence_token not in self._aside]
         for pool, calls in _calls_by_pool(counted):
-            self._loads[pool].remove(len(calls))
-            self._loads[pool].forecast.remove([(one.job.job_name, one.seconds) for one in calls])
+            self._loads[pool].remove([(one.job.job_name, one.seconds) for one in calls])
         self._changed.notify_all()
 
     def all(self) -> list[Attempt]:

@@ -10,8 +10,9 @@ from time import monotonic
 from typing import Final
 
 from ..definitions.pools import THREADS
+from ..store.claim import ClaimedJob
 
-#: A pool of one thread, which only the bypass claims for. See claim/bypass.py.
+#: The pool of the spare threads, which only the bypass claims for. See claim/bypass.py.
 SPARE: Final = "spare"
 
 #: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
@@ -31,7 +32,7 @@ MAX_IN_FLIGHT: Final = 2_000
 #: The bytes of arguments that a pool prefetches, if the next jobs are like the last ones.
 _PREFETCH_BYTES: Final = 16 * 2**20
 
-#: The most job names whose run times a pool remembers.
+#: The most job names whose run times a worker remembers.
 _MAX_NAMES: Final = 10_000
 
 #: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
@@ -69,77 +70,86 @@ def prefetch_target(concurrency: int, seconds: float | None) -> int:
     return int(min(concurrency + ahead, max(MAX_IN_FLIGHT, concurrency)))
 
 
-class Forecast:
-    """The ``seconds`` of work that a pool has in flight, from the run times of each job name."""
+class NameTimes:
+    """What a worker has learned about each job name from its runs."""
 
     def __init__(self) -> None:
-        self.seconds = 0.0
-        self._in_flight = Counter[str]()
         self._run_times = defaultdict[str, RunTime](RunTime)
+        self._turns: dict[str, float] = {}
 
-    def seconds_of(self, name: str) -> float:
-        """Return the work in one job. It is slow until a run of its name shows otherwise.
-
-        The result is capped, because even the longest job takes only one slot.
-        """
+    def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
+        """Return the average run time. A job is slow until a run of its name shows otherwise."""
         known = self._run_times.get(name)
-        seconds = known.seconds if known else None
-        return MAX_PREFETCH_WAIT if seconds is None else min(seconds, MAX_PREFETCH_WAIT)
+        return unknown if known is None or known.seconds is None else known.seconds
 
-    def add(self, names: Iterable[str]) -> None:
-        """Count newly claimed jobs."""
-        self._in_flight.update(names)
-        self._update()
+    def turn_of(self, name: str) -> float:
+        """Return the time of a name's next turn: as long after its last run as that took."""
+        return self._turns.get(name, 0.0)
 
-    def remove(self, runs: Collection[tuple[str, float | None]]) -> None:
+    def note(self, runs: Iterable[tuple[str, float | None]]) -> None:
         """Take the name and run time of each ended job. One that never started has no time."""
-        if len(self._run_times) > _MAX_NAMES:
+        if len(self._turns) > _MAX_NAMES:
             self._run_times.clear()
+            self._turns.clear()
+        now = monotonic()
         for name, seconds in runs:
             if seconds is not None:
                 self._run_times[name].note(seconds)
-        self._in_flight -= Counter([name for name, _ in runs])
-        self._update()
-
-    def _update(self) -> None:
-        self.seconds = sum(jobs * self.seconds_of(name) for name, jobs in self._in_flight.items())
+                self._turns[name] = now + seconds
 
 
 @dataclass(slots=True)
 class Load:
     """The load of one pool with ``size`` slots.
 
-    ``in_flight`` counts its jobs whose outcome is not recorded yet. ``moved_at`` is when a job
-    last started without waiting, or finished. ``payload_bytes`` is the expected size of the
-    arguments of one handler call.
+    Attributes:
+        in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
+        work: The seconds of work in those jobs. See ``work_of``.
+        taken: The slots that they keep busy. See ``jobs_per_slot``.
+        moved_at: When a job last started without waiting, or finished.
+        payload_bytes: The expected size of the arguments of one handler call.
     """
 
     size: int
     run_time: RunTime = field(default_factory=RunTime)
+    times: NameTimes = field(default_factory=NameTimes)
     in_flight: int = 0
+    names: Counter[str] = field(default_factory=Counter)
+    work: float = 0.0
+    taken: float = 0.0
     moved_at: float = 0.0
     prefetches: bool = True
     payload_bytes: int = 1
-    forecast: Forecast = field(default_factory=Forecast)
 
     def note_payloads(self, average: int) -> None:
         """Note the payload size of a claim. One claim of small jobs doesn't undo a large one."""
         self.payload_bytes = max(1, average, self.payload_bytes * 3 // 4)
 
-    def add(self, jobs: int) -> None:
-        """Count newly claimed jobs."""
+    def add(self, names: Collection[str]) -> None:
+        """Count newly claimed jobs, given the name of each."""
         if self.in_flight < self.size:
             self.moved_at = monotonic()
-        self.in_flight += jobs
+        self.names.update(names)
+        self._recount()
 
-    def remove(self, jobs: int) -> None:
-        """Free the slots of finished jobs, even if their outcome is waiting for a lock."""
-        self.in_flight -= jobs
+    def remove(self, runs: Collection[tuple[str, float | None]]) -> None:
+        """Free the slots of ended jobs, given the name and run time of each."""
+        self.times.note(runs)
+        self.names -= Counter([name for name, _ in runs])
         self.moved_at = monotonic()
+        self._recount()
 
-    def is_booked(self, added: float = 0.0) -> bool:
-        """Return whether the next job would wait too long, after ``added`` seconds more work."""
-        return self.forecast.seconds + added >= self.size * MAX_PREFETCH_WAIT
+    def work_of(self, name: str) -> float:
+        """Return a job's run time, capped because even the longest takes only one slot."""
+        return min(self.times.seconds_of(name), MAX_PREFETCH_WAIT)
+
+    def jobs_per_slot(self, name: str) -> float:
+        """Return how many jobs of a name keep one slot busy: a slow one, or many fast ones."""
+        return self._target(self.times.seconds_of(name)) / self.size if self.size else 1.0
+
+    def slots_of(self, name: str) -> float:
+        """Return how many slots the jobs of a name keep busy."""
+        return self.names[name] / self.jobs_per_slot(name)
 
     @property
     def free(self) -> int:
@@ -147,20 +157,24 @@ class Load:
         return max(0, self.size - self.in_flight)
 
     @property
+    def is_stalled(self) -> bool:
+        """True if the pool is full, and has not moved for as long as its prefetch should last."""
+        return not self.free and monotonic() - self.moved_at > PREFETCH_SECONDS
+
+    @property
+    def may_prefetch(self) -> bool:
+        """True if another job would soon get a slot."""
+        return self.taken < self.size and not self.is_stalled
+
+    @property
     def room(self) -> int:
         """How many more jobs to claim. Zero until half of the prefetched jobs are used up.
 
-        That way fast jobs are claimed in batches. If a full pool makes no progress for longer than
-        all its prefetched jobs should take, the average is wrong, and prefetching stops.
+        That way fast jobs are claimed in batches.
         """
-        if not self.prefetches:
+        if not self.may_prefetch:
             return self.free
-        if self.in_flight >= self.size and monotonic() - self.moved_at > PREFETCH_SECONDS:
-            return 0
-        if self.is_booked():
-            return self.free
-        wanted = prefetch_target(self.size, self.run_time.seconds)
-        wanted = min(wanted, self.size + _PREFETCH_BYTES // self.payload_bytes)
+        wanted = self._target(self.run_time.seconds)
         refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))
         return wanted - self.in_flight if self.in_flight < refill_below else 0
 
@@ -168,6 +182,37 @@ class Load:
     def has_prefetched(self) -> bool:
         """True if some jobs in flight are waiting for a slot."""
         return self.in_flight > self.size
+
+    def _target(self, seconds: float | None) -> int:
+        most = self.size + (_PREFETCH_BYTES // self.payload_bytes if self.prefetches else 0)
+        return min(prefetch_target(self.size, seconds), most)
+
+    def _recount(self) -> None:
+        self.in_flight = self.names.total()
+        self.work = sum(jobs * self.work_of(name) for name, jobs in self.names.items())
+        self.taken = sum(map(self.slots_of, self.names))
+
+
+def find_slow_surplus(
+    jobs: list[ClaimedJob], loads: Mapping[str, Load], staying: set[str]
+) -> list[ClaimedJob]:
+    """Return the jobs from the first slow one that would wait too long. ``loads`` is by name.
+
+    A claim that was sized for fast jobs can take too many slow ones. Jobs with ``staying`` names
+    stay, with those ahead of them. So does the first, so that every claim makes progress.
+    """
+    work = {name: load.work_of(name) for name, load in loads.items()}
+    if all(seconds < PREFETCH_SECONDS for seconds in work.values()):
+        return []
+    last = max((n for n, job in enumerate(jobs) if job.job_name in staying), default=0)
+    added = defaultdict[int, float](float)
+    for index, job in enumerate(jobs):
+        load, seconds = loads[job.job_name], work[job.job_name]
+        is_booked = load.work + added[id(load)] >= load.size * MAX_PREFETCH_WAIT
+        if index > last and seconds >= PREFETCH_SECONDS and is_booked:
+            return jobs[index:]
+        added[id(load)] += seconds
+    return []
 
 
 class Capacity:
@@ -191,7 +236,10 @@ class Capacity:
     ) -> None:
         self._occasional = occasional
         self.is_draining = False
-        self.loads = {name: Load(size, prefetches=prefetches) for name, size in sizes.items()}
+        times = NameTimes()
+        self.loads = {
+            name: Load(size, times=times, prefetches=prefetches) for name, size in sizes.items()
+        }
         self._pools = defaultdict[str, set[str]](set)
         self._queues = {pool: set[str]() for pool in self.loads}
         self.declare(pools_of_queues)
@@ -219,11 +267,18 @@ class Capacity:
 
     def room_in(self, pool: str) -> int:
         """Return how many jobs to claim by name for ``pool``."""
-        if self.is_draining or pool not in self.loads:
-            return 0
-        if pool == SPARE:
-            return 0 if self.loads[THREADS].free else self.loads[SPARE].free
-        return self.loads[pool].room
+        return 0 if self.is_draining else self.loads[pool].room
+
+    def find_express_lane(self, pool: str) -> str | None:
+        """Return where one more job of a full ``pool`` could start soon, if anywhere.
+
+        That is in a spare thread, or else in the pool itself, ahead of its prefetched jobs.
+        """
+        if self.is_draining or self.loads[pool].free:
+            return None
+        if pool == THREADS and SPARE in self.loads and self.loads[SPARE].free:
+            return SPARE
+        return pool if self.loads[pool].may_prefetch else None
 
     def free(self, queue: str) -> int:
         """Return how many jobs of ``queue`` could start right away."""

@@ -25,28 +25,19 @@ from ..store.claim import ClaimedJob
 from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
 from .attempts import Attempt, AttemptsInFlight, context_of
-from .capacity import SPARE, Capacity, Turns
+from .capacity import SPARE, Capacity, Turns, find_slow_surplus
 from .claim.admission import Admission
-from .claim.bypass import Bypass
-from .claim.caps import CapSlots
-from .claim.celery_queues import find_celery_queues
-from .claim.chores import Chores, WorkFinder
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
-from .claim.exhaustion import ExhaustionWatch
-from .claim.fetcher import Fetcher
-from .claim.idleness import Sleeper
-from .claim.orphans import OrphanedClaims
-from .claim.queue_order import DEFAULT_WEIGHT, QueueOrder, undeclared
-from .claim.slow_jobs import SlowJobs
-from .claim.tenant_walk import TenantWalker
+from .claim.finder import WorkFinder, find_celery_queues
+from .claim.queue_order import QueueOrder
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
 from .finish.tally import Tally
 from .listener import Listener
-from .options import WorkerOptions
+from .options import DEFAULT_WEIGHT, WorkerOptions
 from .pools.pool import Routing
 from .run.outcomes.end_attempt import end
 from .run.stacks import Snapshot
@@ -67,7 +58,6 @@ class FeedDependencies:
         submit: Hands attempts to the pools.
         interrupt: Stops the handler of a lost or cancelled attempt.
         inspect: Returns the stack and log of an attempt's handler.
-        release_stalled: Requeues the attempts that have waited too long in a pool.
         on_drain: Receives whether an operator has drained the worker.
         on_empty: Called when a database has no job left that could run now.
         on_isolation: Called while a database has been unreachable for longer than a lease.
@@ -86,7 +76,6 @@ class FeedDependencies:
     submit: Callable[[list[Attempt]], None]
     interrupt: Callable[[Attempt], None]
     inspect: Callable[[Attempt], Snapshot]
-    release_stalled: Callable[[], None]
     on_drain: Callable[[Feed, bool], None]
     on_empty: Callable[[Feed], None]
     on_isolation: Callable[[], None]
@@ -106,16 +95,9 @@ class Feed:
         self._heartbeat_listens = settings.listen and not settings.listen_database
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
-        self._slow = SlowJobs(
-            registry=registry,
-            loads=worker.capacity.loads,
-            pool_of=worker.routing.pool_of,
-            listen=settings.listen,
-        )
         self._ended: set[Attempt] = set()
         self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         worker.in_flight.append(self.in_flight)
-        self._exhaustion = ExhaustionWatch(self.in_flight, worker.capacity)
         self._left = find_celery_queues(worker.options, registry)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
@@ -156,7 +138,7 @@ class Feed:
         if queues is None:
             own = declared - self._left.declared if self._left else declared
             return QueueOrder(dict.fromkeys(sorted(own), DEFAULT_WEIGHT))
-        for queue in undeclared(queues, declared):
+        for queue in sorted(queues.keys() - declared):
             logger.warning(
                 "no job declares this queue: queue=%s declared=%s",
                 queue,
@@ -228,13 +210,22 @@ class Feed:
             registry=registry,
             worker_id=self._worker.id,
             unblocker=self.unblocker,
-            room=self._worker.capacity.room,
+            room_in=self._worker.capacity.room,
             release=lambda jobs: end(self._attempts_of(jobs)),
             hooks=lambda: registry.hooks(
                 queue=settings.default_queue, max_attempts=settings.default_max_attempts
             ),
+            find_slow=self._find_slow,
             prefetches=settings.prefetch,
         )
+
+    def _find_slow(self, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
+        names, worker = {job.job_name for job in jobs}, self._worker
+        loads = {name: worker.capacity.loads[worker.routing.pool_of(name)] for name in names}
+        # A rate limit has already counted its job, and the jobs of a chunk share one slot.
+        known = {name: one for name in names if (one := self._chunks.registry.peek(name))}
+        staying = {name for name, one in known.items() if one.limits or one.chunk}
+        return find_slow_surplus(jobs, loads, staying)
 
     def _new_claimer(self) -> Claimer:
         worker, settings = self._worker, self._settings
@@ -242,62 +233,24 @@ class Feed:
             session=self._new_session("claim"),
             worker_id=worker.id,
             settings=settings,
+            options=worker.options,
             order=self.order,
             in_flight=self.in_flight,
+            all_attempts=lambda: (one for feed in worker.in_flight for one in feed.all()),
+            pool_of=worker.routing.pool_of,
             capacity=worker.capacity,
             turns=worker.turns,
             stopping=worker.stopping,
             random=worker.random,
         )
-        finder = WorkFinder(
-            context=context, discovers_queues=worker.options.queues is None, left=self._left
-        )
-        on_empty = partial(worker.on_empty, self) if worker.options.until_empty else None
-        fetcher, chores = self._new_fetcher(context, finder), self._new_chores(context)
-        return Claimer(context, fetcher, finder, chores, on_empty)
-
-    def _new_fetcher(self, context: ClaimContext, finder: WorkFinder) -> Fetcher:
-        walker = TenantWalker(
-            order=self.order,
-            worker_id=context.worker_id,
-            lease=self._settings.lease_duration,
-            default_weight=self._settings.default_quota_weight,
-            random=context.random,
-        )
-        bypass = Bypass(
-            context=context,
-            finder=finder,
-            pool_of=self._worker.routing.pool_of,
-            attempts=lambda: (one for feed in self._worker.in_flight for one in feed.all()),
-            is_serial=self._worker.options.concurrency == 1,
-        )
-        return Fetcher(
-            context=context,
-            walker=walker,
-            bypass=bypass,
+        return Claimer(
+            WorkFinder(context, discovers_queues=worker.options.queues is None, left=self._left),
             chunks=self._chunks,
             admission=self.admission,
-            slow=self._slow,
-            caps=CapSlots(context, walker),
-            sleeper=Sleeper(context, bypass),
+            tally=self.tally,
             measurements=self._measurements,
             start=self._start_jobs,
-        )
-
-    def _new_chores(self, context: ClaimContext) -> Chores:
-        orphans = OrphanedClaims(
-            worker_id=context.worker_id,
-            backoff_base=self._settings.backoff_base,
-            backoff_cap=self._settings.backoff_cap,
-            statement_timeout=self._settings.statement_timeout,
-        )
-        return Chores(
-            context=context,
-            orphans=orphans,
-            tally=self.tally,
-            admission=self.admission,
-            exhaustion=self._exhaustion,
-            release_stalled=self._worker.release_stalled,
+            on_empty=partial(worker.on_empty, self) if worker.options.until_empty else None,
         )
 
     def _new_session(
@@ -313,21 +266,22 @@ class Feed:
 
     def _prefer(self, queue: str) -> int:
         """Claim from ``queue`` next. Return how many of its jobs could start right away."""
-        if self._worker.stopping.is_set() or queue not in self.order:
+        if self._worker.stopping.is_set() or queue not in self.order.served:
             return 0
         self.claimer.prefer(queue)
         return self._worker.capacity.free(queue)
 
-    def _start_jobs(self, jobs: list[ClaimedJob], is_spare: bool = False) -> None:
+    def _start_jobs(self, jobs: list[ClaimedJob], express_lane: str | None) -> list[Attempt]:
         attempts = self._attempts_of(jobs)
-        for attempt in attempts if is_spare else ():
-            if attempt.pool == THREADS:
+        for attempt in attempts if express_lane else ():
+            if express_lane == SPARE and attempt.pool == THREADS:
                 attempt.pool = SPARE
+            attempt.is_express = attempt.pool == express_lane
         self._chunks.form(attempts)
         # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)
         self._worker.submit([attempt for attempt in attempts if attempt.takes_slot])
-        self._exhaustion.note(attempts)
+        return attempts
 
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
         if self._settings.shards:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -11,11 +12,17 @@ from pathlib import Path
 from typing import Final
 
 from ..conf import PgJobsSettings, get_shards
-from ..definitions.pools import ASYNC, PROCESSES, THREADS
+from ..definitions.definition import queue_problems
+from ..definitions.pools import ASYNC, PROCESSES, THREADS, count_spare_threads, count_threads
 from ..definitions.registry import Registry
+from ..parsing import parse_list, short_repr
 from .capacity import SPARE
 from .extensions import find_extension
 from .pools.pool import pools_wanted
+
+#: The weight of a queue that was not given one, and the highest that can be given.
+DEFAULT_WEIGHT: Final = 1
+MAX_WEIGHT: Final = 1000
 
 #: The connections of the claimer, finisher and heartbeat.
 _OWN: Final = 3
@@ -75,8 +82,12 @@ class WorkerOptions:
 
     @property
     def spare_threads(self) -> int:
-        """The threads beyond ``concurrency``. A concurrency that was chosen is a maximum."""
-        return int(self.settings.fair_names and self.is_concurrency_default)
+        """The threads beyond ``concurrency``."""
+        return count_spare_threads(self.settings, is_default=self.is_concurrency_default)
+
+    def count_threads(self, registry: Registry) -> int:
+        """Return how many threads of the worker's own process may hold a Django connection."""
+        return count_threads(self.settings, registry, self.concurrency + self.spare_threads)
 
     @property
     def sizes(self) -> dict[str, int]:
@@ -91,6 +102,27 @@ class WorkerOptions:
         }
 
 
+def parse_queues(text: str) -> dict[str, int]:
+    """Parse ``critical=5,default=3,bulk`` into weights. Raise ValueError if it is invalid."""
+    weights: dict[str, int] = {}
+    for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
+        name, equals, weight = part.partition("=")
+        for problem in queue_problems(name):
+            advice = " To serve all queues, omit --queues." if "*" in name else ""
+            raise ValueError(problem + advice)
+        if name in weights:
+            raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
+        if equals and not (
+            weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MAX_WEIGHT
+        ):
+            raise ValueError(
+                f"The weight of queue {name!r} must be a whole number from 1 to {MAX_WEIGHT}, "
+                f"not {short_repr(weight)}."
+            )
+        weights[name] = int(weight) if equals else DEFAULT_WEIGHT
+    return weights
+
+
 def connections_needed(options: WorkerOptions, registry: Registry, *, maintains: bool) -> int:
     """Return the number of connections to allow for a worker.
 
@@ -100,15 +132,11 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     per_child = 1
     if extension := find_extension(registry):
         options, per_child = extension.adapt(options), 1 + extension.connections_per_child
-    users = {
-        THREADS: options.sizes[THREADS] + options.spare_threads,
-        PROCESSES: options.sizes[PROCESSES] * per_child,
-        ASYNC: options.settings.async_threads,
-    }
     wanted = pools_wanted(registry, options.pool)
+    children = options.sizes[PROCESSES] * per_child if PROCESSES in wanted else 0
     listens_apart = bool(options.settings.listen and options.settings.listen_database)
     own = _OWN + _OCCASIONAL + listens_apart + maintains
-    return own + sum(users[pool] for pool in wanted)
+    return own + options.count_threads(registry) + children
 
 
 # How many CPUs a worker may use: those of the machine, or its container's share of them.

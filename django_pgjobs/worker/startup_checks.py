@@ -18,7 +18,7 @@ from django.db import DatabaseError, connections
 
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
-from ..definitions.pools import ASYNC, PROCESSES
+from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
 from ..store.connections.backends import read_pool_sizes
@@ -185,9 +185,7 @@ def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str
 def warn_of_small_pools(options: WorkerOptions, registry: Registry) -> None:
     """Log a warning for each connection pool with fewer connections than handler threads."""
     # A child process has a connection pool of its own, and runs one job at a time.
-    threads = options.concurrency + options.spare_threads
-    if ASYNC in pools_wanted(registry, options.pool):
-        threads += options.settings.async_threads
+    threads = options.count_threads(registry)
     for alias, size in read_pool_sizes().items():
         if size < threads:
             worker_logger.warning(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from math import inf
 from time import monotonic
 from typing import Any, Final
 
@@ -48,10 +49,10 @@ class Unblocker:
         self._due: dict[str, tuple[float, int]] = {}
         self._changing = threading.Lock()
 
-    def due_in(self) -> float | None:
-        """Return the seconds until a rate limit with blocked jobs has permits again, or None."""
+    def due_in(self) -> float:
+        """Return the seconds until a rate limit with blocked jobs has permits again."""
         with self._changing:
-            return min(at for at, _ in self._due.values()) - monotonic() if self._due else None
+            return max(0.0, min((at for at, _ in self._due.values()), default=inf) - monotonic())
 
     def unblock_due(self, connection: psycopg.Connection[Any]) -> None:
         """Unblock jobs at the rate limits that have permits by now."""
@@ -87,9 +88,12 @@ class Unblocker:
     def announce(self, connection: psycopg.Connection[Any], queues: Mapping[str, int]) -> None:
         """Have this worker claim newly pending jobs, and wake others if it lacks the slots."""
         for queue, jobs in queues.items():
-            others = jobs - self._prefer(queue)
-            if others > 0 and self._listen:
-                wake_workers(connection, queue=queue, count=others)
+            self.wake_others(connection, queue, jobs - self._prefer(queue))
+
+    def wake_others(self, connection: psycopg.Connection[Any], queue: str, jobs: int) -> None:
+        """Wake idle workers for pending jobs that this worker has no slots for."""
+        if jobs > 0 and self._listen:
+            wake_workers(connection, queue=queue, count=jobs)
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
         """Unblock jobs at every gate, like the maintenance process, and return how many."""

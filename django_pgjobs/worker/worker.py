@@ -127,9 +127,8 @@ class Worker:
             is_told_to_stop=self._is_told_to_stop,
             random=self._random,
             submit=self._submit,
-            interrupt=self._interrupt,
+            interrupt=lambda attempt: self._pools.interrupt(attempt),  # noqa: PLW0108
             inspect=lambda attempt: self._pools.inspect(attempt),  # noqa: PLW0108 - no pools yet
-            release_stalled=self._release_stalled,
             on_drain=self._set_draining,
             on_empty=self._stop_as_empty,
             on_isolation=self._stop_as_isolated,
@@ -234,6 +233,7 @@ class Worker:
                 return reason
             checks += 1
             self._pools.check_gil()
+            self._release_stalled()
             if len(self._feeds) > 1:
                 for feed in self._feeds:
                     feed.set_aside_unwritten()
@@ -372,9 +372,6 @@ class Worker:
             sizes = [len(one.job.payload) for call in calls for one in call.together]
             self._capacity.loads[pool].note_payloads(sum(sizes) // len(calls))
         self._pools.submit(attempts)
-
-    def _interrupt(self, attempt: Attempt) -> None:
-        self._pools.interrupt(attempt)
 
     def _release_stalled(self) -> None:
         """Requeue prefetched jobs that are stuck behind slow ones, for other workers to run."""

@@ -36,7 +36,7 @@ def blocked_job(**fields):
 
 def test_a_pool_that_a_queue_cannot_use_does_not_count_toward_its_slots(connection, admin_client):
     capacity = Capacity({"threads": 10, "async": 100}, [("default", "threads"), ("a", "async")])
-    capacity.loads["threads"].add(14)
+    capacity.loads["threads"].add(["job"] * 14)
     slots = {queue: capacity.slots(queue) for queue in ("a", "default")}
     known = {"worker_id": "w", "hostname": "h", "pid": 1, "concurrency": 110, "running": 14}
     record_worker(connection, queues=[*slots], slots=slots, **known)

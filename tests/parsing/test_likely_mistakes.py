@@ -13,7 +13,7 @@ from django_pgjobs.definitions.arguments.typed_text import read_argument
 from django_pgjobs.exceptions import InvalidSchedule
 from django_pgjobs.parsing import ParseError
 from django_pgjobs.parsing.durations import find_capital_m
-from django_pgjobs.worker.claim.queue_order import parse_queues
+from django_pgjobs.worker.options import parse_queues
 
 
 class Speed(TextChoices):

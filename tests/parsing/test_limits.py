@@ -22,7 +22,7 @@ from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
 from django_pgjobs.store.steps import MAX_UNREAD
 from django_pgjobs.testing.runs import MOST_RUNS
 from django_pgjobs.worker.attempts import context_of
-from django_pgjobs.worker.claim.queue_order import MAX_WEIGHT
+from django_pgjobs.worker.options import MAX_WEIGHT
 from tests import factories
 from tests.app.jobs import echo, noop
 from tests.worker.turns import Turns, registry_of

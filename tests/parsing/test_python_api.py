@@ -21,7 +21,7 @@ from django_pgjobs.exceptions import InvalidHandler, InvalidOption, OperationErr
 from django_pgjobs.models import ActiveJob, QueueConfig
 from django_pgjobs.outbox.deadlines import seconds_of
 from django_pgjobs.testing import run_jobs
-from django_pgjobs.worker.claim.queue_order import parse_queues
+from django_pgjobs.worker.options import parse_queues
 from tests import factories
 from tests.app.jobs import noop
 

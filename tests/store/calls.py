@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import claim as claims
 from django_pgjobs.store import finish
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.store.maintenance import upkeep as maintain
 from django_pgjobs.store.schedules import Firing
-from django_pgjobs.worker.claim.orphans import OrphanedClaims
+from django_pgjobs.worker.claim.chores import OrphanedClaims
 from tests.factories import WORKER
 
 LEASE = timedelta(minutes=5)
@@ -89,7 +90,7 @@ def resolve(connection, job, fence_token=None, *, worker=WORKER):
 
 def give_back(connection, *, in_flight=(), worker=WORKER):
     """Release orphaned claims; return their jobs."""
-    orphans = OrphanedClaims(worker_id=worker, **BACKOFF, statement_timeout=timedelta(seconds=30))
+    orphans = OrphanedClaims(worker, PgJobsSettings(**BACKOFF))
     orphans.note_error()
     return orphans.release(connection, in_flight)
 

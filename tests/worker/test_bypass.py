@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 from datetime import timedelta
+from math import inf
 from random import Random
 
 import psycopg
@@ -24,6 +25,7 @@ from django_pgjobs.models import ActiveJob, QueueConfig, TenantConfig
 from django_pgjobs.store.finish import Success
 from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.sql import statement
+from django_pgjobs.worker import capacity
 from django_pgjobs.worker.capacity import SPARE
 from django_pgjobs.worker.claim import bypass, queue_order
 from django_pgjobs.worker.options import connections_needed
@@ -56,10 +58,11 @@ class SteppedWorker(Worker):
         super().__init__(options, registry, random=Random(1))
         (self.feed,) = self._feeds
         self.now = 1000.0
-        self.started = []
+        self.started, self.express = [], []
 
     def _submit(self, attempts):
         self.started += [attempt.job for attempt in attempts]
+        self.express += [attempt.job.id for attempt in attempts if attempt.is_express]
 
     def times_out(self, condition, *, timeout):
         if condition():
@@ -74,13 +77,20 @@ class SteppedWorker(Worker):
             self.feed.claimer.take_step()
         return [job.job_name for job in self.started[before:]]
 
-    def finish(self, name=None):
+    def finish(self, name=None, seconds=None, pause=1):
         """End the oldest attempt, and return the names of the jobs that start then."""
         attempt = next(a for a in self.feed.in_flight.all() if name in {None, a.job.job_name})
+        attempt.seconds = seconds
         self.feed.finisher.submit(attempt, Success(*attempt.key, None))
         self.feed.finisher.take_step()
-        self.now += 1
+        self.now += pause
         return self.claim(2)
+
+    def learn(self, **seconds):
+        """Make the worker know the run times of some names, and prefetch for the fastest."""
+        load = self._capacity.loads["threads"]
+        load.times.note(seconds.items())
+        load.run_time.seconds = min(seconds.values())
 
     def count(self, field="job_name"):
         return Counter(getattr(attempt.job, field) for attempt in self.feed.in_flight.all())
@@ -96,7 +106,7 @@ def new_worker(connection, monkeypatch):
             feed = worker.feed
             monkeypatch.setattr(feed.in_flight, "wait_for", lambda holds, timeout: holds())
             monkeypatch.setattr(feed.in_flight, "times_out", worker.times_out)
-            for module in (bypass, queue_order):
+            for module in (bypass, capacity, queue_order):
                 monkeypatch.setattr(module, "monotonic", lambda: worker.now)
             stack.callback(feed.claimer._session.close)
             stack.callback(feed.finisher._session.close)
@@ -179,7 +189,7 @@ def test_a_job_behind_a_backfill_gets_the_next_slot(age_backlog, new_worker):
     assert worker.finish() == ["mail"]
 
 
-def test_jobs_behind_long_ones_take_turns_in_the_spare_thread(age_backlog, new_worker):
+def test_jobs_behind_long_ones_take_turns_in_a_spare_thread(age_backlog, new_worker):
     add("backfill", 10)
     age_backlog()
     worker = new_worker(spare=True)
@@ -189,6 +199,99 @@ def test_jobs_behind_long_ones_take_turns_in_the_spare_thread(age_backlog, new_w
     assert worker.claim() == ["mail"]
     assert worker.finish("mail") == ["mail"]
     assert worker.finish("mail") == []
+
+
+def test_long_jobs_of_other_names_leave_a_spare_thread(new_worker):
+    for name in ("backfill", "export", "report"):
+        add(name, 6)
+    worker = new_worker(spare=True)
+    add("mail")
+    worker.claim()
+
+    assert worker.count() == {"backfill": 4, "export": 1, "report": 1, "mail": 1}
+
+
+def test_a_name_that_is_known_to_be_slow_gets_no_spare_thread(new_worker):
+    add("backfill", 10)
+    worker = new_worker(spare=True)
+    worker.learn(export=bypass.SLOW)
+    add("export")
+
+    assert worker.claim() == []
+    assert worker.finish() == ["export"]
+
+
+def test_short_jobs_keep_the_first_slot_that_comes_free(new_worker):
+    add("backfill", 10)
+    worker = new_worker()
+    add("mail", 5)
+
+    assert worker.finish(seconds=60) == ["mail"]
+    assert [worker.finish("mail") for _ in range(5)] == [["mail"]] * 4 + [["backfill"]]
+
+
+def test_later_long_jobs_get_half_the_slots(connection, new_worker):
+    worker = new_worker(prefetch=True)
+    worker.learn(mail=0.005)
+    add_many(connection, "mail", 500)
+    add("backfill", 10)
+    worker.feed.claimer.prefer("default")
+    for _ in range(5):
+        worker.feed.in_flight.remove(
+            a for a in worker.feed.in_flight.all() if a.job.job_name == "mail"
+        )
+        worker.claim()
+        worker.now += 1
+
+    assert worker.count()["backfill"] == 2
+    assert worker.count()["mail"] > 2
+
+
+@pytest.fixture
+def prefetching(connection, new_worker):
+    """Return a function that makes a worker whose pool has fast jobs waiting, and no room."""
+
+    def prefetching(priority=0, **options):
+        worker = new_worker(prefetch=True, **options)
+        worker.learn(backfill=0.05, mail=0.05)
+        add("backfill", 10, priority=priority)
+        add("backfill", 20)
+        worker.feed.claimer.prefer("default")
+        worker.claim(1)
+        # The pool keeps moving.
+        worker.feed.in_flight.remove(worker.feed.in_flight.all()[:1])
+        worker._capacity.loads["threads"].moved_at = inf
+        return worker
+
+    return prefetching
+
+
+@pytest.mark.parametrize(("priority", "is_express"), [(0, True), (1, False)])
+def test_a_fast_job_goes_ahead_of_the_prefetched_ones_of_its_priority(
+    prefetching, priority, is_express
+):
+    worker = prefetching(priority)
+    first, _ = add("mail", 2)
+    worker.claim()
+
+    assert worker.express == [first] * is_express
+
+
+@pytest.mark.parametrize("spare", [False, True])
+def test_a_chain_behind_a_backlog_waits_for_only_one_search(
+    prefetching, declare, monkeypatch, spare
+):
+    worker = prefetching(spare=spare)
+    mail = declare(name="mail")(noop)
+    last = mail.enqueue()
+    for _ in range(3):
+        last = mail.using(after=last).enqueue()
+    monkeypatch.setattr(bypass, "SEARCH_EVERY", 0.4)
+    assert worker.claim(1) == ["mail"]
+
+    monkeypatch.setattr(worker.feed.in_flight, "times_out", lambda holds, timeout: not timeout)
+
+    assert [worker.finish("mail", 0.05, pause=0) for _ in range(3)] == [["mail"]] * 3
 
 
 def test_a_real_worker_runs_a_job_while_all_threads_are_taken(connection):
@@ -244,13 +347,25 @@ def test_two_backlogs_share_the_slots_and_each_keeps_its_order(new_worker):
         assert started == expected[: len(started)]
 
 
-def test_many_names_do_not_starve_the_front_of_the_queue(new_worker):
-    add("backfill", 10)
-    for number in range(8):
-        add(f"other{number}")
+def test_more_names_than_slots_take_turns(new_worker):
+    names = [f"other{number}" for number in range(12)]
+    for name in names:
+        add(name, 8)
     worker = new_worker()
 
-    assert [worker.finish() for _ in range(8)].count(["backfill"]) == 4
+    started = [name for _ in range(24) for name in worker.finish(seconds=0.5)]
+
+    assert Counter(started) == dict.fromkeys(names, 2)
+
+
+def test_a_crowd_of_tenants_gets_every_other_claim_in_order(new_worker):
+    for name in ("backfill", "mail"):
+        for tenant in range(bypass.CROWD + 1):
+            add(name, 3, tenant_id=tenant)
+    worker = new_worker()
+    worker.learn(backfill=1000)
+
+    assert [worker.finish("backfill") for _ in range(4)] == [["mail"], ["backfill"]] * 2
 
 
 def test_no_job_overtakes_a_higher_priority(new_worker):
@@ -269,7 +384,7 @@ def test_a_job_that_overtakes_brings_no_lower_priority_along(new_worker):
     worker = new_worker()
     worker.feed.in_flight.remove(worker.feed.in_flight.all())
 
-    assert worker.claim() == ["mail", "backfill", "backfill", "backfill"]
+    assert Counter(worker.claim()) == {"mail": 1, "backfill": 3}
 
 
 @pytest.mark.parametrize(("queue", "started"), [("first", ["mail"]), ("last", [])])
@@ -333,6 +448,19 @@ def test_names_share_the_slots_under_a_cap(new_worker):
     assert worker.finish() == ["mail"]
 
 
+def test_a_cap_holds_when_several_names_get_slots_at_once(new_worker):
+    TenantConfig.objects.create(tenant_id=0, max_concurrent_jobs=2)
+    for name in ("backfill", "mail", "export"):
+        add(name, 6)
+    worker = new_worker()
+    for attempt in worker.feed.in_flight.all():
+        worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
+    worker.feed.finisher.take_step()
+    worker.now += 1
+
+    assert len(set(worker.claim())) == worker.count().total() == 2
+
+
 def test_a_limit_holds_and_its_jobs_do_not_hold_up_others(full_processes):
     worker = full_processes()
     add("limited", 8)
@@ -372,13 +500,13 @@ def test_a_drained_worker_takes_nothing(full_processes):
     assert worker.claim() == []
 
 
-def test_the_spare_thread_counts_as_a_connection():
+def test_spare_threads_count_as_connections():
     with_spare, without = (
         connections_needed(options_of(is_concurrency_default=one), Registry(), maintains=False)
         for one in (True, False)
     )
 
-    assert with_spare == without + 1
+    assert with_spare == without + 3
 
 
 def test_a_concurrency_from_celery_is_a_maximum_too():

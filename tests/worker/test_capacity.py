@@ -23,41 +23,56 @@ def clock(monkeypatch):
 SIZES = {THREADS: 10, ASYNC: 100}
 
 
+def fast_load():
+    load = Load(10)
+    load.run_time.note(0.005)
+    load.times.note([("job", 0.005)])
+    return load
+
+
 def test_a_pool_has_room_for_its_concurrency():
     load = Load(10)
     assert load.room == 10
 
-    load.add(3)
+    load.add(["job"] * 3)
 
     assert load.room == 7
     assert load.free == 7
 
 
 def test_more_fast_jobs_are_claimed_when_half_the_prefetch_is_used():
-    load = Load(10)
-    load.run_time.note(0.005)
+    load = fast_load()
 
-    load.add(90)
+    load.add(["job"] * 90)
     assert load.room == 0
-    load.remove(6)
+    load.remove([("job", 0.005)] * 6)
 
     assert load.room == 160 - 84
     assert load.free == 0
 
 
 def test_prefetching_stops_when_jobs_take_longer_than_expected(clock):
-    load = Load(10)
-    load.run_time.note(0.005)
-    load.add(10)
+    load = fast_load()
+    load.add(["job"] * 10)
     assert load.room == 150
 
     clock[0] += PREFETCH_SECONDS + 0.001
 
     assert load.room == 0
-    load.remove(1)
+    load.remove([("job", 0.005)] * 1)
     assert load.room == 160 - 9
     clock[0] += 60
     assert load.room == 160 - 9
+
+
+def test_nothing_is_prefetched_behind_slots_that_are_all_spoken_for(clock):
+    load = fast_load()
+    load.add(["export"] * 9 + ["job"] * 15)
+    assert load.room > 0
+
+    load.add(["job"])
+
+    assert (load.slots_of("export"), load.slots_of("job"), load.room) == (9, 1, 0)
 
 
 def test_a_queue_has_room_as_its_own_pools_have():
@@ -65,7 +80,7 @@ def test_a_queue_has_room_as_its_own_pools_have():
         SIZES, [("mail", ASYNC), ("reports", THREADS), ("both", ASYNC), ("both", THREADS)]
     )
 
-    capacity.loads[THREADS].add(10)
+    capacity.loads[THREADS].add(["job"] * 10)
 
     assert capacity.room("mail") == 100
     assert capacity.room("reports") == 0
@@ -79,7 +94,7 @@ def test_an_occasional_pool_limits_a_shared_queue_only_when_it_is_full():
     capacity = Capacity({THREADS: 10, PROCESSES: 2}, queues, occasional={PROCESSES})
     assert (capacity.room("both"), capacity.room("cron")) == (10, 2)
 
-    capacity.loads[PROCESSES].add(2)
+    capacity.loads[PROCESSES].add(["job"] * 2)
 
     assert (capacity.room("both"), capacity.room("cron")) == (0, 0)
 
@@ -107,7 +122,8 @@ def test_a_set_of_queues_has_room_as_each_of_them_has(clock, seconds, full, is_d
     capacity.is_draining = is_draining
     for pool in full:
         capacity.loads[pool].run_time.seconds = seconds
-        capacity.loads[pool].add(10)
+        capacity.loads[pool].times.note([("job", seconds)])
+        capacity.loads[pool].add(["job"] * 10)
     queues = frozenset({"mail", "reports", "both", "undeclared"})
 
     assert capacity.with_room(queues) == set(filter(capacity.room, queues))

@@ -217,7 +217,7 @@ def test_a_worker_warns_of_a_pool_smaller_than_its_threads(
     assert [record.args for record in caplog.records] == warned
 
 
-@pytest.mark.parametrize(("size", "is_found"), [(9, True), (14, False)])
+@pytest.mark.parametrize(("size", "is_found"), [(9, True), (17, False)])
 def test_the_doctor_finds_a_pool_smaller_than_the_threads(configure, size, is_found):
     configure(CONN_MAX_AGE=0, OPTIONS={"pool": {"min_size": 1, "max_size": size}})
 

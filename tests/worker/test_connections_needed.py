@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 
-from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.conf import PgJobsSettings, get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES, THREADS
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.management.preflight import explain_shortage
+from django_pgjobs.observability.database import live_checks
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
 from django_pgjobs.worker.worker import WorkerOptions
@@ -52,6 +56,24 @@ def options(pool=THREADS, **values):
 )
 def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, maintains, needed):
     assert connections_needed(options, declared, maintains=maintains) == needed
+
+
+@pytest.mark.parametrize("chosen", [{}, {"CONCURRENCY": 10}])
+def test_the_doctor_and_the_guide_want_the_pool_size_that_the_worker_wants(
+    settings, monkeypatch, chosen
+):
+    settings.PGJOBS = {"FAIR_NAMES": True, **chosen}
+    jobs = declaring(is_async=True)
+    worker = replace(
+        options(), concurrency=10, settings=get_settings(), is_concurrency_default=not chosen
+    )
+    needed = worker.count_threads(jobs)
+    monkeypatch.setattr(live_checks, "registry", jobs)
+    monkeypatch.setattr(live_checks, "read_pool_sizes", lambda: {"a": needed, "b": needed - 1})
+    guide = (Path(__file__).parents[2] / "docs/operate/databases.md").read_text()
+
+    assert len(live_checks._check_pools(get_settings()).findings) == 1
+    assert (f'"max_size": {needed}' in guide) is not bool(chosen)
 
 
 def test_enough_connections_cause_no_warning():

@@ -27,7 +27,7 @@ from django_pgjobs.store.gates.admission import exhaust_limits, find_exhausted
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Capacity
-from django_pgjobs.worker.claim.exhaustion import ExhaustionWatch
+from django_pgjobs.worker.claim.chores import ExhaustionWatch
 from tests import factories
 from tests.fix_workers import wait_until
 from tests.observability.backlogs import health_of

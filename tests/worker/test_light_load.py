@@ -16,7 +16,7 @@ from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending
 from django_pgjobs.store.sql import statement
 from django_pgjobs.worker import unblocker
-from django_pgjobs.worker.claim import chores, idleness, queue_order
+from django_pgjobs.worker.claim import chores, claimer, finder, idleness, queue_order
 from django_pgjobs.worker.finish import tally
 from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests import factories
@@ -74,7 +74,7 @@ def new_worker(tables, monkeypatch):
     with ExitStack() as stack:
 
         def new_worker(queues=("default", "mail"), *, listen=True, **options):
-            for module in (chores, idleness, queue_order, tally, unblocker):
+            for module in (chores, claimer, finder, idleness, queue_order, tally, unblocker):
                 monkeypatch.setattr(module, "monotonic", lambda: worker.now if worker else 0.0)
             worker = None
             worker = IdleWorker(queues, listen, **options)

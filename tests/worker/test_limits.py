@@ -219,7 +219,7 @@ class TestRates:
         assert len(begun) == 3
         worker.end(*begun)
         assert worker.begin() == []
-        assert 30 < worker.admission.opens_in() <= 61
+        assert 30 < worker.unblocker.due_in() <= 61
         self.back(connection, 61)
         GateKeeper().run_once(connection, batch_size=10)
         assert len(worker.begin()) == 3

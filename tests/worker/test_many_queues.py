@@ -10,7 +10,7 @@ from django.urls import reverse
 from django_pgjobs import monitoring
 from django_pgjobs.maintenance.stager import Stager
 from django_pgjobs.observability.samples import read_samples
-from django_pgjobs.worker.claim.chores import WorkFinder
+from django_pgjobs.worker.claim.finder import WorkFinder
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from tests.observability.test_health import add_worker
 

@@ -48,7 +48,10 @@ def pool(gates):
 def attempts(gates):
     """Return two attempts and make their gates."""
     gates.update({number: threading.Event() for number in (1, 2)})
-    return [SimpleNamespace(number=number, ended=threading.Event()) for number in (1, 2)]
+    return [
+        SimpleNamespace(number=number, is_express=False, ended=threading.Event())
+        for number in (1, 2)
+    ]
 
 
 def test_a_drain_returns_the_unstarted_attempts(pool, attempts, gates):
@@ -60,6 +63,15 @@ def test_a_drain_returns_the_unstarted_attempts(pool, attempts, gates):
     gates[1].set()
 
     assert attempts[0].ended.wait(PATIENCE)
+
+
+def test_an_express_attempt_goes_ahead_of_the_waiting_ones(pool, attempts, gates):
+    pool.submit(attempts)
+    assert pool.begun.acquire(timeout=PATIENCE)
+
+    pool.submit([express := SimpleNamespace(is_express=True)])
+
+    assert pool.begin_drain() == [express, attempts[1]]
 
 
 def test_stalled_attempts_can_be_removed(pool, attempts, gates):

@@ -8,7 +8,8 @@ from collections import Counter
 import pytest
 
 from django_pgjobs.worker.claim import queue_order as queues_module
-from django_pgjobs.worker.claim.queue_order import EMPTY_FOR, QueueOrder, parse_queues, undeclared
+from django_pgjobs.worker.claim.queue_order import EMPTY_FOR, QueueOrder
+from django_pgjobs.worker.options import parse_queues
 
 
 def serve(order: QueueOrder, turns: int, jobs: int = 1, empty: frozenset[str] = frozenset()):
@@ -147,10 +148,6 @@ def test_weights_are_parsed():
 def test_a_wrong_list_of_queues_is_rejected(text, values):
     with pytest.raises(ValueError, match=".*".join(map(re.escape, values))):
         parse_queues(text)
-
-
-def test_queues_that_no_job_declares_are_known():
-    assert undeclared(["bulk", "nope", "mail"], {"mail", "bulk"}) == ["nope"]
 
 
 @pytest.mark.parametrize("is_strict", [False, True])

@@ -18,7 +18,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.sessions import Session, SessionOptions
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker import unblocker
-from django_pgjobs.worker.claim import bypass, chores, idleness, queue_order
+from django_pgjobs.worker.claim import bypass, chores, claimer, finder, idleness, queue_order
 from django_pgjobs.worker.finish import tally
 from django_pgjobs.worker.run.atomic import run_atomically
 from django_pgjobs.worker.worker import Worker, WorkerOptions
@@ -81,7 +81,7 @@ def new_worker(distance, monkeypatch):
             worker = SteppedWorker(**options)
             monkeypatch.setattr(Session, "round_trip", latency)
             monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
-            for module in (chores, idleness, queue_order, tally, unblocker):
+            for module in (chores, claimer, finder, idleness, queue_order, tally, unblocker):
                 monkeypatch.setattr(module, "monotonic", lambda: worker.now)
             stack.callback(worker.feed.claimer._session.close)
             stack.callback(worker.feed.finisher._session.close)
@@ -193,13 +193,13 @@ def test_a_distant_worker_checks_for_other_jobs_less_often(
 
 def test_a_distant_worker_stages_a_job_that_it_knows_to_be_due(new_worker):
     worker = new_worker(latency=0.04)
-    finder = worker.feed.claimer.finder
+    stager = worker.feed.claimer.finder
     noop.using(delay=timedelta(hours=1)).enqueue()
     due = ActiveJob.objects.get().scheduled_at
-    finder.stage(due - timedelta(seconds=0.2))
+    stager.stage(due - timedelta(seconds=0.2))
 
     worker.now += 0.3
-    finder.stage_if_due(due)
+    stager.stage_if_due(due)
 
     assert ActiveJob.objects.get().status == "pending"
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.worker.claim import queue_order
-from django_pgjobs.worker.claim.chores import WorkFinder
+from django_pgjobs.worker.claim.finder import WorkFinder
 from django_pgjobs.worker.claim.queue_order import FORGET_AFTER, KEPT_QUEUES, QueueOrder
 from tests import factories
 from tests.worker.claims import claimer, fill
@@ -20,7 +20,7 @@ def finder(connection):
     context = SimpleNamespace(
         session=SimpleNamespace(connection=connection),
         order=QueueOrder({"default": 1}),
-        stretch=lambda seconds, trips: seconds,
+        stretch=lambda seconds: seconds,
     )
     return WorkFinder(context=context, discovers_queues=False)
 

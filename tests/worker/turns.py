@@ -56,7 +56,7 @@ class Turns:
             registry=self.registry,
             worker_id=self.name,
             unblocker=self.unblocker,
-            room=lambda queue: self.places,
+            room_in=lambda queue: self.places,
             release=self.released.extend,
             prefetches=self.prefetches,
         )

@@ -11,10 +11,9 @@ from django.core.management.base import CommandError
 
 from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
-from ...conf import get_settings
+from ...conf import get_settings, has_concurrency
 from ...definitions.pools import PROCESSES, THREADS
-from ...worker.claim.queue_order import parse_queues
-from ...worker.options import WorkerOptions
+from ...worker.options import WorkerOptions, parse_queues
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
@@ -117,8 +116,7 @@ class Command(ServiceCommand):
             queues=_join_weights(options["queues"]),
             is_strict=options["strict"],
             concurrency=options["concurrency"] or settings.concurrency,
-            is_concurrency_default=not options["concurrency"]
-            and "CONCURRENCY" not in getattr(django_settings, "PGJOBS", {}),
+            is_concurrency_default=not (options["concurrency"] or has_concurrency()),
             async_concurrency=options["async_concurrency"] or settings.async_concurrency,
             settings=settings,
             pool=options["pool"],

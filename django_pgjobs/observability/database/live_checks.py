@@ -11,7 +11,8 @@ import psycopg
 from django.utils.translation import gettext as _
 from psycopg import errors, sql
 
-from ...conf import PgJobsSettings
+from ...conf import PgJobsSettings, has_concurrency
+from ...definitions.pools import count_spare_threads, count_threads
 from ...definitions.registry import registry
 from ...store.connections.backends import read_pool_sizes
 from ...store.connections.sessions import SessionOptions, connect
@@ -189,9 +190,8 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
 
 def _check_pools(settings: PgJobsSettings) -> Check:
     """Compare Django's connection pools with a worker that is started without options."""
-    threads = settings.concurrency
-    if any(definition.is_async for definition in registry):
-        threads += settings.async_threads
+    spare = count_spare_threads(settings, is_default=not has_concurrency())
+    threads = count_threads(settings, registry, settings.concurrency + spare)
     sizes = read_pool_sizes()
     findings = [
         Finding(

@@ -14,8 +14,9 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final
 
@@ -48,9 +49,10 @@ from ...store.gates.unblocking import record_changes
 from ...store.keys import Outdated, keep_debounced, lock_outdated
 from ...store.replacement import find_superseded, replace_jobs
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
-from .slow_jobs import SlowJobs
 
 logger = logging.getLogger("django_pgjobs.worker")
+
+Connection = psycopg.Connection[Any]
 
 #: After a lock timeout at a gate: the shorter timeout for later locks, and its seconds in force.
 _SHORT_LOCK_TIMEOUT: Final = "100ms"
@@ -63,62 +65,56 @@ _DECLARE_EVERY: Final = 5.0
 _MAX_REACH: Final = 200
 
 
+@dataclass(kw_only=True)
 class Admission:
     """Lets claimed jobs start, or blocks them at a gate. For the claimer's thread.
 
-    Args:
+    Attributes:
         registry: Declares each job's limits. It may grow while the worker runs.
-        room: Returns how many jobs the worker may claim from a queue, including prefetch.
+        room_in: Returns how many jobs the worker may claim from a queue, including prefetch.
         release: Requeues jobs that can neither start nor be blocked, because their row is locked
             or their cancellation was requested.
         hooks: Returns the declared hooks, which are stored before their jobs start.
-        prefetches: If False, no claim exceeds ``room``: admitted jobs would wait for a slot.
+        find_slow: Returns the last of some jobs, if they would wait too long for a slot.
+        prefetches: If False, no claim exceeds the room: admitted jobs would wait for a slot.
     """
 
-    def __init__(
-        self,
-        *,
-        registry: Registry,
-        worker_id: WorkerId,
-        unblocker: Unblocker,
-        room: Callable[[str], int],
-        release: Callable[[list[ClaimedJob]], object],
-        hooks: Callable[[], Sequence[DeclaredHook]] = list,
-        prefetches: bool = True,
-    ) -> None:
-        self._worker_id = worker_id
-        self._unblocker = unblocker
-        self._strays = StrayFinder(registry)
-        self._room = room
-        self._release = release
-        self._registry = registry
-        self._read_hooks = hooks
+    registry: Registry
+    worker_id: WorkerId
+    unblocker: Unblocker
+    room_in: Callable[[str], int]
+    release: Callable[[list[ClaimedJob]], object]
+    hooks: Callable[[], Sequence[DeclaredHook]] = list
+    find_slow: Callable[[list[ClaimedJob]], list[ClaimedJob]] = lambda jobs: []
+    prefetches: bool = True
+    _reach: int = 0
+    _short_timeout_until: float = 0.0
+
+    def __post_init__(self) -> None:
+        self._strays = StrayFinder(self.registry)
         self._read_registry()
-        self._reach = 0
-        self._max_reach = _MAX_REACH if prefetches else 0
-        self._short_timeout_until = 0.0
 
     def _read_registry(self) -> None:
         # Read the version first, so that anything added from now on is picked up next time.
-        self._version = self._registry.version
-        named = [(name, one) for one in self._registry for name in one.names]
+        self._version = self.registry.version
+        named = [(name, one) for one in self.registry for name in one.names]
         self._limited = {name: one for name, one in named if one.limits}
         self._debounced = {name for name, one in named if one.debounce}
         self._guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
-        self._declared = self._limits = self._registry.limits()
-        self._hooks = self._read_hooks()
-        self._options = list_declarations(self._registry)
+        self._declared = self._limits = self.registry.limits()
+        self._hooks = self.hooks()
+        self._options = list_declarations(self.registry)
         self._declare_at = 0.0
 
-    def prepare(self, connection: psycopg.Connection[Any]) -> None:
+    def prepare(self, connection: Connection) -> None:
         """Store what is newly declared, and unblock jobs whose limits have permits."""
         if (self._limits or self._hooks or self._options) and monotonic() >= self._declare_at:
             self._declare_at = monotonic() + _DECLARE_EVERY
             self._declare(connection)
-        self._unblocker.unblock_due(connection)
+        self.unblocker.unblock_due(connection)
         self._strays.look(connection)
 
-    def _declare(self, connection: psycopg.Connection[Any]) -> None:
+    def _declare(self, connection: Connection) -> None:
         # If another session has locked a row, its stored values apply until it can be written.
         if self._limits:
             with suppress(errors.LockNotAvailable):
@@ -135,113 +131,76 @@ class Admission:
                     store_declarations(connection, self._options)
                 self._options = []
 
-    def opens_in(self) -> float | None:
-        """Return the seconds until a rate limit with blocked jobs has permits again, or None."""
-        return self._unblocker.due_in()
-
-    def unblock_all(self, connection: psycopg.Connection[Any]) -> bool:
-        """Unblock jobs at every gate. Return whether there were any."""
-        return self._unblocker.unblock_all(connection) > 0
-
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``.
 
         If no job of the last claim could start, this is more than the worker has slots for.
         Otherwise it would work through thousands of jobs to be blocked one at a time.
         """
-        room = self._room(queue)
+        room = self.room_in(queue)
         return max(room, self._reach) if room > 0 else room
 
     def admit(
-        self,
-        connection: psycopg.Connection[Any],
-        jobs: list[ClaimedJob],
-        *,
-        is_bypass: bool = False,
-        slow: SlowJobs | None = None,
+        self, connection: Connection, jobs: list[ClaimedJob], *, is_bypass: bool = False
     ) -> list[ClaimedJob]:
         """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency.
 
         A bypass claims only what has room, even if its queue has none.
         """
-        jobs = self._without_late_children(connection, jobs)
-        jobs = self._without_late_retries(connection, jobs)
+        jobs = self._without_late(connection, jobs)
         refusals = self._ask(connection, jobs)
-        if self._reach and not is_bypass:
-            refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
-        admitted = jobs
-        if refusals:
-            self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
-            admitted = [job for job in jobs if job.id not in refusals]
-        if slow and (left := slow.find_surplus(admitted)):
-            refusals |= {job.id: Refusal(job.id, None) for job in left}
-            self._block_jobs(connection, left, refusals)
-            slow.announce(connection, left)
-            admitted = admitted[: -len(left)]
-        if not is_bypass:
-            self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
+        admitted = [job for job in jobs if job.id not in refusals]
+        if self._reach and admitted and not is_bypass:
+            # The claim was enlarged. Other workers can run the ungated jobs that have no room.
+            room = self.room_in(admitted[0].queue_name)
+            admitted = admitted[:room] + [job for job in admitted[room:] if job.gates]
+        if slow := self.find_slow(admitted):
+            admitted = admitted[: -len(slow)]
+        if len(admitted) < len(jobs):
+            kept = {job.id for job in admitted}
+            self._block(connection, [job for job in jobs if job.id not in kept], refusals)
+            self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
+        if self.prefetches and not is_bypass:
+            self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
         if self._debounced:
-            debounced = [job.id for job in jobs if job.job_name in self._debounced]
-            update_outdated(connection, debounced)
-            if starting := [job_id for job_id in debounced if job_id not in refusals]:
+            update_outdated(connection, [j.id for j in jobs if j.job_name in self._debounced])
+            if starting := [job.id for job in admitted if job.job_name in self._debounced]:
                 keep_debounced(connection, starting)
         return admitted
 
-    def _without_late_children(
-        self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
-    ) -> list[ClaimedJob]:
-        """Cancel the children that ``cancel(children=True)`` couldn't see. Return the rest."""
+    def _without_late(self, connection: Connection, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
+        """Cancel the jobs that should be gone by now, without an attempt. Return the rest."""
+        # Children that cancel(children=True) couldn't see.
         children = {job.id: job for job in jobs if job.meta and '"workflows"' in job.meta}
-        if not children or not (late := check_children(connection, children)):
-            return jobs
-        # Undo the claims first, so that the jobs end without an attempt.
-        refusals = {job_id: Refusal(job_id, None) for job_id in late}
-        self._block_jobs(connection, [children[job_id] for job_id in late], refusals)
-        cancel_late_children(connection, late)
-        return [job for job in jobs if job.id not in late]
-
-    def _without_late_retries(
-        self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
-    ) -> list[ClaimedJob]:
-        """Cancel the retries that have expired since maintenance looked. Return the rest."""
+        if children and (orphaned := check_children(connection, children)):
+            self._block(connection, [children[job_id] for job_id in orphaned], {})
+            cancel_late_children(connection, orphaned)
+            jobs = [job for job in jobs if job.id not in orphaned]
+        # Retries that have expired since maintenance looked.
         repeats = {job.id: job for job in jobs if job.claims > 1}
-        if not (late := find_late_retries(connection, repeats)):
-            return jobs
-        refusals = {job_id: Refusal(job_id, None) for job_id in late}
-        self._block_jobs(connection, [repeats[job_id] for job_id in late], refusals)
-        if expired := expire_retries(connection, limit=len(late)):
-            signals.jobs_cancelled.send_robust(None, job_ids=expired, reason="expired")
-        return [job for job in jobs if job.id not in late]
+        if late := find_late_retries(connection, repeats):
+            self._block(connection, [repeats[job_id] for job_id in late], {})
+            if expired := expire_retries(connection, limit=len(late)):
+                signals.jobs_cancelled.send_robust(None, job_ids=expired, reason="expired")
+            jobs = [job for job in jobs if job.id not in late]
+        return jobs
 
-    def _surplus(
-        self, jobs: Sequence[ClaimedJob], refusals: Container[JobId]
-    ) -> Iterator[ClaimedJob]:
-        """Yield the ungated jobs that this worker has no slot for, so that others can run them."""
-        room = {queue: self._room(queue) for queue in {job.queue_name for job in jobs}}
-        for job in jobs:
-            if job.id not in refusals:
-                room[job.queue_name] -= 1
-                if room[job.queue_name] < 0 and not job.gates:
-                    yield job
-
-    def _load(self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:
+    def _load(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
         """Import the modules of unknown jobs, and store the limits and hooks they declare.
 
         The handler's thread would import them too, but too late to apply a limit.
         """
         for name in {job.job_name for job in jobs}:
-            self._registry.load(name)
-        if self._version != self._registry.version:
+            self.registry.load(name)
+        if self._version != self.registry.version:
             self._read_registry()
             self._declare(connection)
 
-    def _ask(
-        self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
-    ) -> dict[JobId, Refusal]:
+    def _ask(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
         for job in jobs:
             if job.meta:
-                settle_attempts(job, self._registry.peek(job.job_name))
+                settle_attempts(job, self.registry.peek(job.job_name))
         refuse_superseded(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
@@ -253,20 +212,15 @@ class Admission:
         ]
         # Including those of refused jobs: one may have been unblocked to use a free permit, which
         # must then go to the next job in line.
-        limits = [
-            entry
-            for job in jobs
-            if job.job_name in self._limited
-            for entry in self._limits_of(job)
-        ]
+        limited = [job for job in jobs if job.job_name in self._limited]
+        limits = [entry for job in limited for entry in self._limits_of(job)]
         if not groups and not limits:
             return refusals
         _note_gates(jobs, groups + limits)
         if groups:
             refusals |= self._ask_gates(admit_by_groups, connection, jobs, groups)
         # Limits come after groups, so that no job holds a permit while it waits for its group.
-        limits = [entry for entry in limits if entry.id not in refusals]
-        if limits:
+        if limits := [entry for entry in limits if entry.id not in refusals]:
             closed = self._ask_gates(admit_by_limits, connection, jobs, limits)
             self._note_missing(jobs, closed)
             _reserve(connection, limits, closed)
@@ -276,7 +230,7 @@ class Admission:
     def _ask_gates(
         self,
         admit: Callable[..., list[Refusal]],
-        connection: psycopg.Connection[Any],
+        connection: Connection,
         jobs: Sequence[ClaimedJob],
         entries: Sequence[Entry],
     ) -> dict[JobId, Refusal]:
@@ -297,23 +251,16 @@ class Admission:
         _note_gates([job for job in jobs if job.id in refusals], [])
         return refusals
 
-    def _check_breakers(
-        self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
-    ) -> None:
+    def _check_breakers(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
         """Check keyed breakers. The claim only checks breakers that cover all jobs of a name."""
-        guarded = {
-            job.id: job for job in jobs if job.job_name in self._guarded and not job.refused_by
-        }
-        if not guarded:
-            return
-        names, declared = {}, {}
-        for job in guarded.values():
-            definition = self._guarded[job.job_name]
-            if definition.breaker is not None:
+        guarded, names, declared = {}, {}, {}
+        for job in jobs:
+            definition = self._guarded.get(job.job_name)
+            if definition and definition.breaker and not job.refused_by:
                 arguments = gate_arguments(definition, job)
-                job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
-                names[job.id], declared[job.id] = job.breaker, definition.breaker.name
-        for watched in check_breakers(connection, names, declared):
+                job.breaker = names[job.id] = definition.breaker.name_for(job.tenant_id, arguments)
+                guarded[job.id], declared[job.id] = job, definition.breaker.name
+        for watched in check_breakers(connection, names, declared) if guarded else ():
             job = guarded[watched.id]
             job.is_watched, job.is_probing_all = watched.is_watched, watched.is_probing_all
             if watched.is_held:
@@ -324,8 +271,7 @@ class Admission:
 
         It unblocks them a second later. This worker would do so right away, to no effect.
         """
-        missing = {one.id: one.gate for one in refusals.values() if not one.has_row}
-        if not missing:
+        if not (missing := {one.id: one.gate for one in refusals.values() if not one.has_row}):
             return
         for job in jobs:
             job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
@@ -335,43 +281,30 @@ class Admission:
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
         definition = self._limited[job.job_name]
-        arguments = gate_arguments(definition, job)
+        arguments, attempt = gate_arguments(definition, job), (job.id, job.fence_token)
         return [
-            Entry(
-                job.id,
-                job.fence_token,
-                limit.gate_of(job.tenant_id, arguments),
-                limit.cost_of(arguments),
-            )
+            Entry(*attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments))
             for limit in definition.limits
         ]
 
-    def _block_jobs(
-        self,
-        connection: psycopg.Connection[Any],
-        jobs: Sequence[ClaimedJob],
-        refusals: dict[JobId, Refusal],
+    def _block(
+        self, connection: Connection, jobs: Sequence[ClaimedJob], refusals: dict[JobId, Refusal]
     ) -> None:
-        blocked = set(
-            block_jobs(
-                connection,
-                [refusals[job.id] for job in jobs],
-                [job.fence_token for job in jobs],
-                worker_id=self._worker_id,
-            )
-        )
-        left = [job for job in jobs if job.id not in blocked]
-        if left:
-            self._release(left)
+        """Undo the claims of jobs. Those without a refusal become pending again."""
+        reasons = [refusals.get(job.id) or Refusal(job.id, None) for job in jobs]
+        tokens = [job.fence_token for job in jobs]
+        blocked = set(block_jobs(connection, reasons, tokens, worker_id=self.worker_id))
+        if left := [job for job in jobs if job.id not in blocked]:
+            self.release(left)
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
-        self._unblocker.unblock_after(connection, jobs)
+        self.unblocker.unblock_after(connection, jobs)
         if any(job.refused_by == SUPERSEDED for job in jobs):
-            self._unblocker.unblock(connection, {SUPERSEDED: 0})
+            self.unblocker.unblock(connection, {SUPERSEDED: 0})
 
 
 def _reserve(
-    connection: psycopg.Connection[Any], limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
+    connection: Connection, limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
 ) -> None:
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
     # A refusal without a cost came from a lock timeout, not from a limit.
@@ -392,7 +325,7 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
 # Keep a job with older arguments from running after one with newer ones and the same key.
 
 
-def refuse_superseded(connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:
+def refuse_superseded(connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
     """Mark the jobs that are superseded. An ordinary job's first claim needs no query."""
     suspects = {
         job.id: job for job in jobs if job.claims > 1 or (job.meta and '"key_gate"' in job.meta)
@@ -401,7 +334,7 @@ def refuse_superseded(connection: psycopg.Connection[Any], jobs: Sequence[Claime
         suspects[job_id].refused_by = SUPERSEDED
 
 
-def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -> None:
+def update_outdated(connection: Connection, ids: Sequence[JobId]) -> None:
     """Copy the latest arguments to the jobs that still wait with these debounced jobs' keys."""
     # Outdated jobs are rare, so check once before paying for a transaction.
     if not ids or not lock_outdated(connection, ids):

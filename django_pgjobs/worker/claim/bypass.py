@@ -1,19 +1,14 @@
 """Bypass: a saturated worker claims by job name, so that one kind of job can't hold up the rest.
 
-The ordinary claim takes the next_job of a queue, and only if all of the queue's pools have room.
-While that leaves jobs waiting, the bypass lists the first job of each name, and claims for:
-
-- a pool with room, from a queue that another, full pool has closed;
-- with FAIR_NAMES, a name that has less than its share of a pool;
-- with FAIR_NAMES, the spare thread, if all others are taken and a name has no job in flight.
-
-See docs/internals/claiming.md.
+The ordinary claim takes the front of a queue, and only if all of the queue's pools have room.
+While that leaves jobs waiting, the bypass lists the next job of each name. ``Bypass._plan`` then
+chooses a kind of claim, and shares.py its jobs. See docs/internals/claiming.md.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from math import inf
@@ -21,13 +16,12 @@ from random import Random
 from time import monotonic
 from typing import Final, NamedTuple
 
-from ...definitions.pools import THREADS
 from ...store.bypass import NextJob, Pick, claim_jobs_by_name, list_next_jobs
-from ...store.claim import ClaimedJob
-from ..attempts import Attempt
+from ...store.claim import ClaimedJob, note_caps
 from ..capacity import SPARE
-from .chores import CHECK_EVERY_TRIPS, WorkFinder
 from .context import ClaimContext
+from .finder import WorkFinder
+from .shares import find_rivals, share_in_order, share_slots
 
 #: Seconds between the searches of a saturated worker, and before its first.
 SEARCH_EVERY: Final = 0.05
@@ -39,57 +33,66 @@ _PAUSE_FACTOR: Final = 20
 MAX_QUEUES: Final = 16
 MAX_TENANTS: Final = 100
 
-#: The most claims after one search. One comes back empty if others have locked or taken its jobs.
+#: More tenants than this are a crowd, which the ordinary claim serves more cheaply and fairly.
+CROWD: Final = 16
+
+#: A name whose jobs take this many seconds gets no express claim.
+SLOW: Final = 5.0
+
+#: The most claims after one list. One comes back empty if others have locked or taken its jobs.
 _MAX_TRIES: Final = 4
 
 
-class _Plan(NamedTuple):
+class _Line(NamedTuple):
+    """The next jobs of one pool in one queue, and those of them that priorities let go first."""
+
     pool: str
     queue: str
-    picks: list[Pick]
-    overtakes: bool = False
+    jobs: list[NextJob]
+    rivals: list[NextJob]
+
+    @property
+    def is_crowded(self) -> bool:
+        return len({job.tenant_id for job in self.jobs}) > CROWD
 
 
-@dataclass(kw_only=True)
+class _Plan(NamedTuple):
+    line: _Line
+    shares_slots: bool
+    express_lane: str | None = None
+
+
+@dataclass
 class Bypass:
-    """Finds and claims the jobs that wait behind those of other names. For the claimer's thread.
-
-    Attributes:
-        pool_of: Returns the pool that runs a job name.
-        attempts: Returns the attempts in flight, on all shards.
-        is_serial: The worker takes its jobs strictly in order, so nothing is bypassed.
-    """
+    """Finds and claims the jobs that wait behind other names. For the claimer's thread."""
 
     context: ClaimContext
     finder: WorkFinder
-    pool_of: Callable[[str], str]
-    attempts: Callable[[], Iterable[Attempt]]
-    is_serial: bool
     _search_at: float = inf
-    _queues: list[str] = field(default_factory=list)
+    _share_crowd_at: float = 0.0
     _after_tenants: dict[str, int] = field(default_factory=dict)
-    #: The last list, by pool. It only tells whether a new one is worth a statement.
-    _next_jobs: dict[str, list[NextJob]] = field(default_factory=dict)
-    #: The pools that had no room when there was last nothing to claim.
-    _full: list[str] = field(default_factory=list)
-    _has_plan: bool = False
-    _has_overtaken: bool = False
+    #: The last list, by pool and queue. Once used, it only tells whether a new one is worthwhile.
+    _listed: dict[str, dict[str, list[NextJob]]] = field(default_factory=dict)
+    _is_unused: bool = False
+    #: The names that were claimed in vain since a job last started: locked, or blocked at a gate.
+    futile: set[tuple[str, int, str]] = field(default_factory=set)
+    #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
+    is_ready: Callable[[], bool] = bool
+    _has_claimed: bool = False
 
-    def note_claim(self, *, has_left_jobs: bool) -> None:
-        """Note an ordinary claim. Searching stops once the worker has caught up."""
-        self._has_overtaken = False
+    def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
+        """Start searching, or stop once the worker has caught up."""
+        self.futile.clear()
         if has_left_jobs or self._is_full():
             self._start()
+            self._share_crowd_at = min(self._share_crowd_at, self._search_at)
         else:
-            self._search_at, self._next_jobs = inf, {}
+            self._search_at, self._listed, self.is_ready, self._has_claimed = inf, {}, bool, False
 
-    def is_ready(self) -> bool:
-        """Return whether ``claim`` may find a job. Cheap, and safe in any thread."""
-        return bool(self._next_jobs) and (
-            self._has_plan
-            or any(map(self.context.capacity.room_in, self._full))
-            or bool(self.context.in_flight.below_caps)
-        )
+    def note_handoff(self) -> None:
+        """Search now, if the new job may follow one that was claimed by name. Thread-safe."""
+        if self._has_claimed:
+            self._search_at, self._has_claimed = 0.0, False
 
     def wait_for(self, condition: Callable[[], bool], *, timeout: float) -> bool:
         """Wait like ``AttemptsInFlight.wait_for``, and make the searches that become due."""
@@ -105,19 +108,35 @@ class Bypass:
             timeout = max(0.0, until - monotonic())
         return in_flight.wait_for(condition, timeout=timeout)
 
-    def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], bool]:
-        """Return newly claimed jobs of one queue, and whether they are for the spare thread."""
-        if not self._search_if_due():
-            if not (self._next_jobs and self._plan(ignores_caps=refills_cap)):
-                return [], False
-            self._list()
+    def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], str | None]:
+        """Return newly claimed jobs of one queue, and their express lane if they have one."""
+        context, order = self.context, self.context.order
+        self._search_if_due()
+        is_search, self._is_unused = self._is_unused, False
+        if not is_search:
+            if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
+                return [], None
+            # Otherwise a job could overtake a higher priority that has arrived since.
+            self._list(self.finder.list_pending() if order.has_many else order.names)
         for _ in range(_MAX_TRIES):
-            if (plan := self._plan()) is None:
-                return [], False
-            if jobs := self._carry_out(plan):
-                return jobs, plan.pool == SPARE
-        self._next_jobs = {}
-        return [], False
+            if not (plan := self._plan(is_search=is_search)):
+                return [], None
+            queue, picks = plan.line.queue, self._pick(plan)
+            self.futile |= {(queue, one.tenant_id, name) for one in picks for name in one.names}
+            if jobs := claim_jobs_by_name(
+                context.session.connection,
+                queue=queue,
+                picks=picks,
+                worker_id=context.worker_id,
+                lease=context.settings.lease_duration,
+            ):
+                self._has_claimed = True
+                order.note_refilled(queue)
+                order.charge(queue, len(jobs))
+                capped = {job.tenant_id for job in plan.line.jobs if job.room is not None}
+                return note_caps(jobs, capped), plan.express_lane
+        self.is_ready = bool
+        return [], None
 
     @cached_property
     def _random(self) -> Random:
@@ -126,7 +145,7 @@ class Bypass:
 
     def _start(self) -> None:
         has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
-        if self._search_at == inf and has_choice and not self.is_serial:
+        if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
 
     def _is_full(self) -> bool:
@@ -135,210 +154,135 @@ class Bypass:
 
     def _is_useful(self) -> bool:
         capacity, served = self.context.capacity, self.context.order.served
-        is_wanted = self.context.settings.fair_names or capacity.with_room(served) != served
-        return is_wanted and any(map(capacity.room_in, [*capacity.used, SPARE]))
+        has_room = any(map(capacity.room_in, capacity.used))
+        if self.context.settings.fair_names:
+            return has_room or any(map(capacity.find_express_lane, capacity.used))
+        return has_room and capacity.with_room(served) != served
 
-    def _search_if_due(self) -> bool:
+    def _search_if_due(self) -> None:
         context, started_at = self.context, monotonic()
         if started_at < self._search_at or not self._is_useful():
-            return False
-        self._queues = self.finder.list_pending()
-        if len(self._queues) > MAX_QUEUES and not context.order.is_strict:
-            self._queues = self._random.sample(self._queues, MAX_QUEUES)
-        self._advance()
-        self._list()
-        self._plan()
+            return
+        self.futile.clear()
+        self._turn_page()
+        self._list(queues := self.finder.list_pending())
         longest = context.settings.poll_interval.total_seconds()
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
-        pause = max(pause, context.stretch(SEARCH_EVERY, trips=CHECK_EVERY_TRIPS))
-        self._search_at = monotonic() + pause if self._queues or self._is_full() else inf
-        return True
+        pause = max(pause, context.stretch(SEARCH_EVERY))
+        self._search_at = monotonic() + pause if queues or self._is_full() else inf
+        self._is_unused = self._plan(is_search=True) is not None
 
-    def _list(self) -> None:
-        self._next_jobs = {}
-        if not self._queues:
-            return
-        next_jobs = list_next_jobs(
-            self.context.session.connection,
-            {queue: self._after_tenants.get(queue, -1) for queue in self._queues},
-            walked=MAX_TENANTS,
-            default_weight=self.context.settings.default_quota_weight,
-        )
-        for next_job in next_jobs:
-            self._next_jobs.setdefault(self.pool_of(next_job.job_name), []).append(next_job)
+    def _list(self, queues: list[str]) -> None:
+        context, self._listed = self.context, {}
+        if len(queues) > MAX_QUEUES and not context.order.is_strict:
+            queues = self._random.sample(queues, MAX_QUEUES)
+        after = {queue: self._after_tenants.get(queue, -1) for queue in queues}
+        connection, weight = context.session.connection, context.settings.default_quota_weight
+        for job in list_next_jobs(connection, after, walked=MAX_TENANTS, default_weight=weight):
+            by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
+            by_queue.setdefault(job.queue, []).append(job)
 
-    def _advance(self) -> None:
-        """Start each queue's next walk after the tenants that were last listed."""
-        listed = defaultdict[str, set[int]](set)
-        for next_jobs in self._next_jobs.values():
-            for next_job in next_jobs:
-                listed[next_job.queue].add(next_job.tenant_id)
-        served = self.context.order.served
+    def _turn_page(self) -> None:
+        """Start each queue's next list after the tenants that were last listed."""
+        served, pools = self.context.order.served, self._listed.values()
         self._after_tenants = {q: after for q, after in self._after_tenants.items() if q in served}
-        for queue, tenants in listed.items():
+        for queue in set[str]().union(*pools):
             after = self._after_tenants.get(queue, -1)
+            tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
             walked = sorted((tenant <= after, tenant) for tenant in tenants)[:MAX_TENANTS]
             _, self._after_tenants[queue] = walked[-1]
 
-    def _plan(self, *, ignores_caps: bool = False) -> _Plan | None:
-        """Choose the next claim from the last list, and note what ``is_ready`` waits for."""
-        capacity = self.context.capacity
-        pools = [*self._random.sample(list(self._next_jobs), len(self._next_jobs)), SPARE]
-        rooms = {pool: room for pool in pools if (room := capacity.room_in(pool))}
-        waiting = {pool: self._waiting_for(pool, ignores_caps=ignores_caps) for pool in rooms}
-        for_spare = waiting.pop(SPARE, None)
-        # If so, the bypass serves the open queues too, which would otherwise lose their turns.
-        has_closed = not all(capacity.room(one) for queues in waiting.values() for one in queues)
-        plans = (
-            self._plan_pool(pool, rooms[pool], queues, has_closed=has_closed)
-            for pool, queues in waiting.items()
-            if queues
+    def _plan(self, *, is_search: bool, ignores_caps: bool = False) -> _Plan | None:
+        """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
+        capacity, in_flight = self.context.capacity, self.context.in_flight
+        pools = self._random.sample(list(self._listed), len(self._listed))
+        lines = {pool: self._lines_of(pool, ignores_caps=ignores_caps) for pool in pools}
+        full = [pool for pool in pools if not capacity.room_in(pool)]
+        express = (self._plan_express(lines[pool], is_search=is_search) for pool in pools)
+        plan = next(filter(None, express), None) or self._plan_room(
+            [line for pool in pools if pool not in full for line in lines[pool]]
         )
-        plan = next(filter(None, plans), None)
-        if plan is None and for_spare:
-            plan = self._plan_spare(for_spare)
-        self._has_plan = plan is not None
-        self._full = [pool for pool in pools if pool not in rooms]
+        spare = capacity.loads.get(SPARE)
+        spare_jobs = spare.in_flight if spare else 0
+        self.is_ready = lambda: bool(
+            plan
+            or any(map(capacity.room_in, full))
+            or (spare and spare.in_flight < spare_jobs)
+            or (pools and in_flight.below_caps)
+        )
         return plan
 
-    def _waiting_for(self, pool: str, *, ignores_caps: bool) -> dict[str, list[NextJob]]:
-        """Return what a pool could run next, by queue, in the order of the queues' turns."""
-        queues = defaultdict[str, list[NextJob]](list)
-        for next_job in self._next_jobs.get(THREADS if pool == SPARE else pool, ()):
-            if ignores_caps or next_job.room is None or next_job.room > 0:
-                queues[next_job.queue].append(next_job)
-        return {queue: queues[queue] for queue in self.context.order.rank(queues)}
+    def _lines_of(self, pool: str, *, ignores_caps: bool) -> list[_Line]:
+        """Return what a pool could run next, in the order of the queues' turns."""
 
-    def _plan_pool(
-        self, pool: str, room: int, queues: dict[str, list[NextJob]], *, has_closed: bool
-    ) -> _Plan | None:
-        """Serve the queue whose turn it is, unless the ordinary claim would do as well."""
-        context = self.context
-        queue, next_jobs = next(iter(queues.items()))
-        # Never twice in a row, or many names would starve the one at the front of the queue.
-        may_overtake = context.settings.fair_names and not self._has_overtaken
-        if not (has_closed or (may_overtake and len({one.job_name for one in next_jobs}) > 1)):
-            return None
-        held = [
-            one.job
-            for one in self.attempts()
-            if one.pool == pool and one.job.queue_name == queue and one.takes_slot
+        def usable(jobs: list[NextJob]) -> list[NextJob]:
+            jobs = [one for one in jobs if ignores_caps or one.room is None or one.room > 0]
+            return [j for j in jobs if (j.queue, j.tenant_id, j.job_name) not in self.futile]
+
+        listed, is_fair = self._listed[pool], self.context.settings.fair_names
+        return [
+            _Line(pool, queue, jobs, usable(find_rivals(listed[queue])) if is_fair else [])
+            for queue in self.context.order.rank(listed)
+            if (jobs := usable(listed[queue]))
         ]
-        room = min(room, context.settings.claim_batch_size)
-        shares = NameShares(next_jobs, held, room, self._random)
-        overtakes = may_overtake and shares.has_starved_name
-        if not (has_closed or overtakes):
-            return None
-        return _Plan(pool, queue, shares.divide(overtakes=overtakes), overtakes)
 
-    def _plan_spare(self, queues: dict[str, list[NextJob]]) -> _Plan | None:
-        absent = {next_job.job_name for next_jobs in queues.values() for next_job in next_jobs}
-        for attempt in self.attempts():
-            absent.discard(attempt.job.job_name)
-            if not absent:
+    def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
+        """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
+
+        A pool that is moving will soon have room. So it gets only one such job for each search,
+        and none that has never run.
+        """
+        capacity = self.context.capacity
+        for line in lines[:1] if self.context.order.is_strict else lines:
+            lane, load = capacity.find_express_lane(line.pool), capacity.loads[line.pool]
+            if lane is None or not (is_search or load.is_stalled):
                 return None
-        for queue, next_jobs in queues.items():
-            if picks := NameShares(next_jobs, (), 1, self._random).pick_one(absent):
-                return _Plan(SPARE, queue, picks)
-            if self.context.order.is_strict:
-                break
+            jobs = [
+                job
+                for job in line.rivals
+                if not (load.names[job.job_name] or capacity.loads[lane].names[job.job_name])
+                and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
+            ]
+            lowest = self._find_priority_to_go_first(line) if jobs and lane != SPARE else -inf
+            if jobs := [job for job in jobs if job.priority >= lowest]:
+                return _Plan(line._replace(rivals=jobs), shares_slots=True, express_lane=lane)
         return None
 
-    def _carry_out(self, plan: _Plan) -> list[ClaimedJob]:
-        context, pool = self.context, THREADS if plan.pool == SPARE else plan.pool
-        jobs = claim_jobs_by_name(
-            context.session.connection,
-            queue=plan.queue,
-            picks=plan.picks,
-            worker_id=context.worker_id,
-            lease=context.settings.lease_duration,
+    def _find_priority_to_go_first(self, line: _Line) -> float:
+        """Return what it takes to go ahead of the prefetched jobs. Only one job at a time does."""
+        own = [one for one in self.context.all_attempts() if one.pool == line.pool]
+        is_strict = self.context.order.is_strict
+        if any(one.is_express or (is_strict and one.job.queue_name != line.queue) for one in own):
+            return inf
+        return max((one.job.priority for one in own if not one.has_begun), default=-inf)
+
+    def _plan_room(self, lines: list[_Line]) -> _Plan | None:
+        """Serve the line whose turn it is, unless the ordinary claim would do as well for all."""
+        contested = [
+            line
+            for line in lines
+            if len(line.rivals) > len({job.tenant_id for job in line.rivals})
+            and (monotonic() >= self._share_crowd_at or not line.is_crowded)
+        ]
+        # The other lines are served too, or they would lose their turns.
+        is_closed = not all(self.context.capacity.room(line.queue) for line in lines)
+        if is_closed or (contested and (lines[0] in contested or not lines[0].is_crowded)):
+            return _Plan(lines[0], shares_slots=lines[0] in contested)
+        return None
+
+    def _pick(self, plan: _Plan) -> list[Pick]:
+        context, line, load = self.context, plan.line, self.context.capacity.loads[plan.line.pool]
+        most = 1 if plan.express_lane else context.settings.claim_batch_size
+        room = max(1, min(load.room, most))
+        held = Counter(
+            (one.job.tenant_id, one.job.job_name)
+            for one in context.all_attempts()
+            if one.pool == line.pool and one.job.queue_name == line.queue and one.takes_slot
         )
-        next_jobs = self._next_jobs[pool]
-        if not jobs:
-            tried = {(plan.queue, one.tenant_id, name) for one in plan.picks for name in one.names}
-            next_jobs[:] = [
-                f for f in next_jobs if (f.queue, f.tenant_id, f.job_name) not in tried
-            ]
-            return jobs
-        capped = {next_job.tenant_id for next_job in next_jobs if next_job.room is not None}
-        for job in jobs:
-            job.is_capped = job.tenant_id in capped
-        if plan.pool != SPARE:
-            self._has_overtaken = plan.overtakes
-        context.order.note_refilled(plan.queue)
-        context.order.charge(plan.queue, len(jobs))
-        context.order.expect_any()
-        return jobs
-
-
-# Fairness between job names: divide a pool's room among the next jobs of one queue. Does no I/O.
-
-
-class NameShares:
-    """Decides which tenants and names get ``room``, given the jobs that are ``in_flight``."""
-
-    def __init__(
-        self,
-        next_jobs: Iterable[NextJob],
-        in_flight: Iterable[ClaimedJob],
-        room: int,
-        random: Random,
-    ) -> None:
-        self._room = room
-        self._random = random
-        self._next_jobs = defaultdict[int, list[NextJob]](list)
-        for next_job in sorted(next_jobs, key=lambda one: one.claim_order):
-            self._next_jobs[next_job.tenant_id].append(next_job)
-        self._held = defaultdict[int, Counter[str]](Counter)
-        for job in in_flight:
-            self._held[job.tenant_id][job.job_name] += 1
-
-    @property
-    def has_starved_name(self) -> bool:
-        """Whether some name waits behind another, and has less than its share."""
-        return any(self._overtake(tenant, self._room) for tenant in self._next_jobs)
-
-    def divide(self, *, overtakes: bool) -> list[Pick]:
-        """Give each tenant's quota to its most urgent jobs, unless a starved name overtakes."""
-        return [
-            (overtakes and self._overtake(tenant, quota))
-            or Pick(tenant, [next_job.job_name for next_job in self._next_jobs[tenant]], quota)
-            for tenant, quota in self._draw_quotas().items()
-        ]
-
-    def pick_one(self, names: set[str]) -> list[Pick]:
-        """Pick one job with one of these names, for any tenant."""
-        next_jobs = [
-            next_job for tenant in self._next_jobs for next_job in self._contenders(tenant)
-        ]
-        if not (named := [next_job for next_job in next_jobs if next_job.job_name in names]):
-            return []
-        (next_job,) = self._random.choices(named, [one.weight for one in named])
-        return [Pick(next_job.tenant_id, [next_job.job_name], 1, next_job.priority)]
-
-    def _draw_quotas(self) -> Counter[int]:
-        """Divide the room by max-min fairness, as claim_jobs does, and round at random."""
-        weights = {tenant: next_jobs[0].weight for tenant, next_jobs in self._next_jobs.items()}
-        held = {tenant: self._held[tenant].total() for tenant in weights}
-        per_weight = (sum(held.values()) + self._room) / sum(weights.values())
-        needs = [max(0.0, per_weight * weights[tenant] - held[tenant]) for tenant in weights]
-        return Counter(self._random.choices(list(weights), needs, k=self._room))
-
-    def _overtake(self, tenant: int, quota: int) -> Pick | None:
-        """Pick the name with the fewest jobs in flight, up to an equal share of the tenant's."""
-        _, *behind = self._contenders(tenant)
-        if not behind:
-            return None
-        held = self._held[tenant]
-        share = max(1, (held.total() + quota) // (1 + len(behind)))
-        next_job = min(behind, key=lambda one: (held[one.job_name], self._random.random()))
-        jobs = min(quota, share - held[next_job.job_name])
-        return Pick(tenant, [next_job.job_name], jobs, next_job.priority) if jobs > 0 else None
-
-    def _contenders(self, tenant: int) -> Iterator[NextJob]:
-        """Yield the tenant's next jobs that no higher priority precedes, most urgent first."""
-        highest = self._next_jobs[tenant][0].priority
-        for next_job in self._next_jobs[tenant]:
-            if next_job.priority >= highest:
-                highest = next_job.priority
-                yield next_job
+        if not plan.shares_slots:
+            self._share_crowd_at = min(self._share_crowd_at, self._search_at)
+            return share_in_order(line.jobs, held, room, self._random)
+        if line.is_crowded and not plan.express_lane:
+            # Not again before a claim in order, and the search after that.
+            self._share_crowd_at = inf
+        return share_slots(line.rivals, load, held, room, self._random)

@@ -36,13 +36,15 @@ class CapSlots:
     _refilling: set[int] = field(default_factory=set)
     _share_at: float = 0.0
 
-    def has_new_slot(self) -> bool:
-        """Return whether a slot has freed up since ``before_claim``."""
-        return bool(self.context.in_flight.below_caps)
-
     def needs_refill(self) -> bool:
         """Return whether a slot was free when the current claim started, or has freed up since."""
-        return bool(self._refilling) or self.has_new_slot()
+        return bool(self._refilling or self.context.in_flight.below_caps)
+
+    def holds_back_jobs(self) -> bool:
+        """Return whether a cap may be keeping jobs waiting."""
+        walks = self.walker.walks
+        active = (walks[queue] for queue in self.context.order.active & walks.keys())
+        return any(one.has_caps and not one.is_drained for one in active)
 
     def before_claim(self) -> None:
         """Collect the free slots, and move the queues of capped tenants ahead of empty ones."""
@@ -55,14 +57,6 @@ class CapSlots:
         elif not self.context.in_flight:
             # The worker holds no slot. If it gets one, it may keep it for a full interval.
             self._share_at = monotonic() + SHARE_EVERY
-
-    def note_blocked(self, jobs: list[ClaimedJob], admitted: list[ClaimedJob]) -> None:
-        """Free the slots of jobs that a gate has blocked: other workers may be waiting."""
-        if len(admitted) < len(jobs):
-            running = {job.id for job in admitted}
-            self.context.in_flight.note_below_caps(
-                {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
-            )
 
     def after_claim(self, jobs: list[ClaimedJob]) -> None:
         """Wake other workers for the free slots that this worker is not going to fill."""
@@ -79,12 +73,9 @@ class CapSlots:
         Otherwise this worker would keep the slots for as long as its own queues have such jobs.
         """
         connection = self.context.session.connection
-        queues = list_queues_of_others(
-            connection,
-            self._refilling,
-            queues=self.context.order.names,
-            lost_after=self.walker.lease,
-        )
-        if queues:
+        own, lease = self.context.order.names, self.walker.lease
+        if queues := list_queues_of_others(
+            connection, self._refilling, queues=own, lost_after=lease
+        ):
             wake_idle_workers(connection, queues, count=1)
             self.context.stopping.wait(SHARE_FOR)

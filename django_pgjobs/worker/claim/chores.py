@@ -1,150 +1,108 @@
-"""Chores: the periodic work that the claimer does between claims."""
+"""Chores: keep the jobs that a worker has claimed from waiting or starting when they shouldn't."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
-from datetime import datetime, timedelta
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import partial
 from math import inf
 from time import monotonic
 from typing import Final
 
-from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
-from ..finish.tally import Tally
-from .admission import Admission
-from .celery_queues import CeleryQueues
-from .context import ClaimContext
-from .exhaustion import ExhaustionWatch
-from .orphans import OrphanedClaims
-from .queue_order import EMPTY_FOR
+from ...conf import PgJobsSettings
+from ...definitions.pools import PROCESSES
+from ...schema.gate_names import LIMIT
+from ...states import Outcome
+from ...store.claim import find_orphaned_claims
+from ...store.connections.sessions import Session
+from ...store.execute import Executor, FenceToken, WorkerId
+from ...store.finish import Ending, end_attempts
+from ...store.gates.admission import find_exhausted
+from ..attempts import Attempt, AttemptsInFlight
+from ..capacity import Capacity
 
-#: Seconds between checks for prefetched jobs that have waited too long.
-CHECK_PREFETCH_EVERY: Final = 0.5
+logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds between searches for undeclared queues.
-DISCOVER_EVERY: Final = 5.0
+#: Seconds between checks, while admitted jobs with limits are waiting for a slot.
+_CHECK_LIMITS_EVERY: Final = 0.05
 
-#: Seconds between staging runs of a busy worker.
-STAGE_EVERY: Final = 0.1
+#: Seconds after which a statement sent before an error can no longer reach the server. Longer than
+#: the sessions' tcp_user_timeout.
+_ARRIVED_AFTER: Final = 30.0
 
-#: The fewest round trips between a busy worker's checks for due jobs, and of its empty queues.
-CHECK_EVERY_TRIPS: Final = 25
+_MAX_ORPHANS: Final = 1_000
 
-_MAX_STAGED: Final = 1_000
-
-#: The most queues that a poll reads. Other workers may serve thousands.
-_MAX_POLLED: Final = 20
+#: After a failover, an orphan may be an attempt that has run and whose outcome was lost.
+_requeue: Final = partial(Ending, outcome=Outcome.RELEASED, delay=timedelta(0), has_started=None)
 
 
-@dataclass(slots=True, kw_only=True)
-class Chores:
-    """The housekeeping before each claim. Most of it is not due most of the time."""
+@dataclass(slots=True)
+class ExhaustionWatch:
+    """Keeps prefetched jobs from starting after another worker has found their limit exhausted."""
 
-    context: ClaimContext
-    orphans: OrphanedClaims
-    tally: Tally
-    admission: Admission
-    exhaustion: ExhaustionWatch
-    release_stalled: Callable[[], None]
-    _check_prefetch_at: float = 0.0
+    in_flight: AttemptsInFlight
+    capacity: Capacity
+    _due_at: float = inf
 
-    def run(self) -> None:
-        """Requeue orphaned and stalled jobs, sync breaker counts, and prepare the gates."""
-        self.context.order.trust_for(self.context.stretch(EMPTY_FOR, trips=CHECK_EVERY_TRIPS))
-        self.release_orphans()
-        if monotonic() >= self._check_prefetch_at:
-            self.release_stalled()
-            self._check_prefetch_at = monotonic() + CHECK_PREFETCH_EVERY
-        self.exhaustion.check_if_due(self.context.session.connection)
-        self.tally.exchange_if_due(self.context.session.connection)
-        self.admission.prepare(self.context.session.connection)
-
-    def release_orphans(self) -> None:
-        """Requeue jobs whose claim response was lost, if a recent error makes that possible."""
-        if self.orphans.is_due:
-            self.orphans.release(self.context.session.connection, self.context.in_flight.tokens())
+    def note(self, attempts: Sequence[Attempt]) -> None:
+        """Schedule a check if these new attempts may wait for a slot, or for a new process."""
+        pools = {attempt.pool for attempt in attempts if attempt.job.gates}
+        if pools and (PROCESSES in pools or self.capacity.has_prefetched):
+            self._due_at = min(self._due_at, monotonic() + _CHECK_LIMITS_EVERY)
 
     def due_in(self) -> float:
-        """Return the seconds that an idle claimer may sleep without delaying a chore."""
-        longest = CHECK_PREFETCH_EVERY if self.context.capacity.has_prefetched else inf
-        longest = min(longest, self.exhaustion.due_in())
-        opens_in = self.admission.opens_in()
-        return longest if opens_in is None else min(longest, max(0.0, opens_in))
+        """Return the seconds until the next check."""
+        return max(0.0, self._due_at - monotonic())
+
+    def check_if_due(self, connection: Executor) -> None:
+        """Withdraw the waiting attempts whose limits are exhausted."""
+        if monotonic() < self._due_at:
+            return
+        waiting = (one for one in self.in_flight.all() if not (one.has_begun or one.is_withdrawn))
+        if gates := {gate for one in waiting for gate in one.job.gates if gate.startswith(LIMIT)}:
+            self.in_flight.withdraw(set(find_exhausted(connection, gates)))
+        self._due_at = monotonic() + _CHECK_LIMITS_EVERY if gates else inf
 
 
-@dataclass(slots=True, kw_only=True)
-class WorkFinder:
-    """Finds work that a claim cannot see: waiting jobs that are due, and undeclared queues."""
+@dataclass(slots=True)
+class OrphanedClaims:
+    """Requeues jobs whose claim was committed but never reached the worker.
 
-    context: ClaimContext
-    discovers_queues: bool
-    left: CeleryQueues | None = None
-    discover_at: float = 0.0
-    _stage_at: float = 0.0
-    _next_job_at: float = inf
+    This happens when the connection breaks between the commit and the response, or during
+    admission. Letting their leases expire would cost each an attempt. So after an error, the
+    worker searches for attempts that it owns but does not have in flight. It searches again once
+    every statement sent before the error must have finished.
+    """
 
-    def stage(self, now: datetime | None) -> bool:
-        """Make the jobs pending that are due by ``now``. Return whether there were any."""
-        result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
-        self.note_next_job(result.next_due)
-        if result.staged:
-            self.context.order.expect_any()
-        longest = self.context.stretch(STAGE_EVERY, trips=CHECK_EVERY_TRIPS)
-        self._stage_at = monotonic() + max(STAGE_EVERY, min(longest, self.due_in()))
-        return result.staged > 0
+    worker_id: WorkerId
+    settings: PgJobsSettings
+    _search_at: list[float] = field(default_factory=list)
 
-    def poll(self) -> bool:
-        """Return whether there may be jobs to claim or to stage, which takes one statement."""
-        connection, order = self.context.session.connection, self.context.order
-        queues, unpaused, next_due = poll_queues(connection, limit=_MAX_POLLED)
-        if len(queues) >= _MAX_POLLED:
-            order.expect_any()
-            return True
-        self.note_next_job(next_due)
-        if self.discovers_queues:
-            self._discover(queues)
-        for queue in unpaused:
-            order.note_refilled(queue)
-        return self.due_in() == 0 or not order.served.isdisjoint(unpaused)
+    def note_error(self) -> None:
+        """Note that a statement failed, and may have claimed jobs anyway."""
+        now, longest = monotonic(), self.settings.statement_timeout.total_seconds()
+        self._search_at = [now, now + _ARRIVED_AFTER + longest]
 
-    def list_pending(self) -> list[str]:
-        """Return the worker's unpaused queues that have pending jobs, including new ones."""
-        queues, unpaused, _ = poll_queues(self.context.session.connection, limit=None)
-        if self.discovers_queues and self._discover(queues):
-            self.context.in_flight.wake_claimer()
-        return sorted(self.context.order.served.intersection(unpaused))
+    def release_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
+        """Call ``release`` if it is time to search. After a database error, it stays due."""
+        is_due = bool(self._search_at) and monotonic() >= self._search_at[0]
+        if is_due and len(self.release(session.connection, in_flight.tokens())) < _MAX_ORPHANS:
+            del self._search_at[0]
 
-    def note_next_job(self, due_in: timedelta | None) -> None:
-        """Set the timer for the first waiting job."""
-        self._next_job_at = inf if due_in is None else monotonic() + due_in.total_seconds()
-
-    def stage_if_due(self, now: datetime | None) -> None:
-        """Call ``stage``, at most once in ``STAGE_EVERY`` seconds."""
-        if monotonic() >= self._stage_at:
-            self.stage(now)
-
-    def due_in(self) -> float:
-        """Return the seconds until the next waiting job is due."""
-        return max(0.0, self._next_job_at - monotonic())
-
-    def discover_if_due(self, *, force: bool) -> bool:
-        """Start serving undeclared queues that have jobs. Return whether any are new."""
-        if not (self.discovers_queues and (force or monotonic() >= self.discover_at)):
-            return False
-        return self._discover(list_queues(self.context.session.connection))
-
-    def _discover(self, queues: list[str]) -> bool:
-        order = self.context.order
-        if self.left:
-            new = self.left.exclude(self.context.session.connection, set(queues) - order.served)
-            queues = [*order.served.intersection(queues), *new]
-        has_new = not order.served.issuperset(queues)
-        order.add(queues)
-        order.forget_unused(lambda: {one.job.queue_name for one in self.context.in_flight.all()})
-        self.discover_at = monotonic() + DISCOVER_EVERY
-        return has_new
-
-    def has_work_left(self) -> bool:
-        """Return whether a job could run now even though no claim has found it."""
-        queues = None if self.discovers_queues and not self.left else self.context.order.names
-        return find_work_left(self.context.session.connection, queues)
+    def release(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
+        """Requeue the worker's other jobs without counting the attempts, and return their IDs."""
+        if lost := find_orphaned_claims(
+            connection, worker_id=self.worker_id, fence_tokens=in_flight, limit=_MAX_ORPHANS
+        ):
+            ended = end_attempts(
+                connection,
+                [_requeue(id=attempt.id, fence_token=attempt.fence_token) for attempt in lost],
+                worker_id=self.worker_id,
+                backoff_base=self.settings.backoff_base,
+                backoff_cap=self.settings.backoff_cap,
+            )
+            message = "orphaned claims released, their response was lost: count=%s worker=%s"
+            logger.warning(message, len(ended), self.worker_id)
+        return [attempt.id for attempt in lost]

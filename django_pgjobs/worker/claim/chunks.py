@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import Registry
 from ...states import SUSPECT_AFTER
-from ...store.claim import ClaimedJob, claim_chunk
+from ...store.claim import ClaimedJob, claim_chunk, note_caps
 from ...store.execute import Executor, WorkerId
 from ..attempts import Attempt
 
@@ -32,17 +33,17 @@ class Kind(NamedTuple):
     meta: str
 
 
+@dataclass(frozen=True, slots=True)
 class Chunks:
     """Decides which jobs share a call, for handlers that take several jobs at once."""
 
-    def __init__(self, registry: Registry, worker_id: WorkerId, lease: timedelta) -> None:
-        self._registry = registry
-        self._worker_id = worker_id
-        self._lease = lease
+    registry: Registry
+    worker_id: WorkerId
+    lease: timedelta
 
     def size_of(self, job_name: str) -> int | None:
         """Return the job's chunk size, or None if it runs alone."""
-        definition = self._registry.find(job_name)
+        definition = self.registry.find(job_name)
         return None if definition is None else definition.chunk
 
     def fill(self, connection: Executor, jobs: Sequence[ClaimedJob]) -> list[ClaimedJob]:
@@ -58,29 +59,18 @@ class Chunks:
             for job in jobs
             if sizes[job.job_name] and job.losses < SUSPECT_AFTER and job.refused_by is None
         )
-        more = [
-            job
-            for kind, count in counts.items()
-            if (missing := -count % (sizes[kind.job_name] or 1))
-            for job in self._claim(connection, kind, missing)
-        ]
-        capped = {job.tenant_id for job in jobs if job.is_capped}
-        for job in more:
-            job.is_capped = job.tenant_id in capped
-        return more
-
-    def _claim(self, connection: Executor, kind: Kind, limit: int) -> list[ClaimedJob]:
-        return claim_chunk(
-            connection,
-            queue=kind.queue,
-            tenant_id=kind.tenant_id,
-            job_name=kind.job_name,
-            meta=kind.meta,
-            worker_id=self._worker_id,
-            limit=limit,
-            reach=limit * _REACH,
-            lease=self._lease,
-        )
+        more: list[ClaimedJob] = []
+        for kind, count in counts.items():
+            if missing := -count % (sizes[kind.job_name] or 1):
+                more += claim_chunk(
+                    connection,
+                    **kind._asdict(),
+                    worker_id=self.worker_id,
+                    limit=missing,
+                    reach=missing * _REACH,
+                    lease=self.lease,
+                )
+        return note_caps(more, {job.tenant_id for job in jobs if job.is_capped})
 
     def form(self, attempts: Sequence[Attempt]) -> None:
         """Group attempts that are about to start into chunks."""

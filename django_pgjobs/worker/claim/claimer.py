@@ -1,42 +1,84 @@
 """Claimer: the loop that claims jobs while the pools have room and sleeps while there are none.
 
-``Claimer._step`` is the whole loop. Its parts are in fetcher.py (claim and start one batch),
-bypass.py (claim by name while saturated), caps.py (refill the slots of capped tenants),
-idleness.py (sleep until woken) and chores.py.
+``Claimer._step`` is the whole loop, and ``State`` is what it knows about where jobs are::
+
+      ┌──> IDLE ── a wake-up ──────> WOKEN ──┐
+      │     │                          ^     │ a claim leaves jobs behind,
+      │     └── a poll finds jobs ─> POLLED ─┤ jobs are staged, or an error
+      │                                │     v
+      ├── the queues are drained ──────┘    BUSY <── start
+      └── no claim finds a job ──────────────┘
+
+A wake-up turns POLLED into WOKEN. Both become IDLE without an empty claim.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
+from enum import Enum, auto
+from functools import partial
+from time import monotonic, perf_counter
 from typing import Final
 
 from ...store.claim import ClaimedJob
+from ..attempts import Attempt
+from ..finish.measurements import Measurements
+from ..finish.tally import Tally
 from ..service_thread import ServiceThread
-from .chores import CHECK_PREFETCH_EVERY, Chores, WorkFinder
-from .context import ClaimContext
-from .fetcher import Fetcher
-from .idleness import FULL_AFTER, POLL_EVERY
+from .admission import Admission
+from .bypass import Bypass
+from .caps import CapSlots
+from .chores import ExhaustionWatch, OrphanedClaims
+from .chunks import Chunks
+from .finder import WorkFinder
+from .idleness import FULL_AFTER, POLL_EVERY, Sleeper
+from .queue_order import EMPTY_FOR
+from .tenant_walk import TenantWalker
+
+#: The most seconds between two runs of the chores while the pools are full.
+_CHORES_EVERY: Final = 0.5
 
 #: Round trips in which a small job runs, is recorded and unblocks the next one.
 _HANDOFF_TRIPS: Final = 8
 
+#: Seconds that handlers get to start after an idle worker's claim.
+_HEAD_START: Final = 0.001
+
+
+class State(Enum):
+    """Where the claimer expects jobs. Only ``Claimer`` reads and changes it."""
+
+    #: Nowhere: it has been sleeping.
+    IDLE = auto()
+    #: In the queues that a poll has just listed.
+    POLLED = auto()
+    #: In the queues that it was woken for.
+    WOKEN = auto()
+    #: Anywhere, so it claims until it finds nothing.
+    BUSY = auto()
+
 
 class Claimer(ServiceThread):
-    """The thread that claims jobs from one database and hands them to the pools.
+    """The thread that claims jobs from one database. Tests set ``now`` to stage jobs by it.
 
-    With ``--until-empty``, it calls ``on_empty`` instead of sleeping when nothing is in flight and
-    it finds no job that could run now. Tests set ``now`` to stage jobs by their own clock.
+    Args:
+        start: Hands admitted jobs to the pools or an express lane, and returns their attempts.
+        on_empty: With ``--until-empty``, called instead of sleeping when no job is left to run.
     """
 
     def __init__(
         self,
-        context: ClaimContext,
-        fetcher: Fetcher,
         finder: WorkFinder,
-        chores: Chores,
+        *,
+        chunks: Chunks,
+        admission: Admission,
+        tally: Tally,
+        measurements: Measurements,
+        start: Callable[[list[ClaimedJob], str | None], list[Attempt]],
         on_empty: Callable[[], None] | None,
     ) -> None:
+        context = self._context = finder.context
         super().__init__(
             "pgjobs-claimer",
             session=context.session,
@@ -44,38 +86,48 @@ class Claimer(ServiceThread):
             random=context.random,
             stopping=context.stopping,
         )
-        self._context = context
-        self._fetcher, self._caps, self._sleeper = fetcher, fetcher.caps, fetcher.sleeper
-        self._bypass = fetcher.bypass
-        self._chores = chores
-        self._on_empty = on_empty
-        self._shard = context.settings.database
-        self._has_slept = self._has_polled = False
-        self.finder = finder
+        self.finder, self._order, self._chunks = finder, context.order, chunks
+        self._admission, self._tally, self._measurements = admission, tally, measurements
+        self._start_jobs, self._on_empty = start, on_empty
+        self._walker = TenantWalker(
+            order=context.order,
+            worker_id=context.worker_id,
+            lease=context.settings.lease_duration,
+            default_weight=context.settings.default_quota_weight,
+            random=context.random,
+        )
+        self._orphans = OrphanedClaims(context.worker_id, context.settings)
+        self._exhaustion = ExhaustionWatch(context.in_flight, context.capacity)
+        self._bypass = Bypass(context, finder)
+        self._caps, self._sleeper = CapSlots(context, self._walker), Sleeper(context, self._bypass)
+        self._state = State.BUSY
+        self._notified: set[str] = set()
+        #: When all queues must be checked again, however often it is woken meanwhile.
+        self._poll_at = 0.0
         self.now: datetime | None = None
 
     def prefer(self, queue: str) -> None:
         """Claim as soon as possible, trying ``queue`` first. Thread-safe."""
-        self._context.order.prefer(queue)
+        self._order.prefer(queue)
+        self._bypass.note_handoff()
         self._context.in_flight.wake_claimer()
 
     def note_notified(self, queue: str) -> None:
         """Handle a NOTIFY for ``queue``. An empty name means one may have been missed."""
         if not queue:
-            self._sleeper.poll_soon()
+            self._poll_at = 0.0
             self._context.in_flight.wake_claimer()
-            return
-        if queue not in self._context.order:
-            if not self.finder.discovers_queues:
-                return
-            self.finder.discover_at = 0.0
-        self._sleeper.notified.add(queue)
-        self.prefer(queue)
+        elif queue in self._order.served or self.finder.discovers_queues:
+            if queue not in self._order.served:
+                self.finder.discover_at = 0.0
+            self._notified.add(queue)
+            self.prefer(queue)
 
     def _step(self) -> None:
         """Wait for room in the pools, claim once, and sleep if there is nothing to claim."""
-        self._chores.run()
-        if self._is_still_idle():
+        self._do_chores()
+        self._state = self._look_for_work()
+        if self._state is State.IDLE:
             self._sleep()
             return
         has_turn = self._wait_for_turn()
@@ -85,118 +137,185 @@ class Claimer(ServiceThread):
         # Read before the claim: if no handler is running, the claim sees all that they enqueued.
         had_none_in_flight = not self._context.in_flight
         jobs = self._claim(has_turn=has_turn, has_room=has_room)
-        until_empty = self._on_empty is not None
 
         if not has_room:
             self._sleeper.withdraw()
-            self.finder.stage_if_due(self.now)
+            self._stage_if_due()
         elif jobs:
             self._continue_after_jobs()
         elif self._caps.needs_refill():
             # The claim may have skipped queues, so it does not prove that the worker is idle.
-            self.finder.stage_if_due(self.now)
+            self._stage_if_due()
             self._pause()
-        elif not (self.finder.stage(self.now) or self.finder.discover_if_due(force=until_empty)):
-            self._sleeper.note_polled()
-            self._sleep_or_report_empty(had_none_in_flight=had_none_in_flight)
+        else:
+            self._continue_without_jobs(had_none_in_flight=had_none_in_flight)
 
-    def _is_still_idle(self) -> bool:
-        """Poll if nothing has woken the worker. That is cheaper than a claim for each queue."""
-        has_slept, self._has_slept = self._has_slept, False
-        is_woken = self._sleeper.notified or self._context.order.woken or self._caps.needs_refill()
-        is_woken = is_woken or self._bypass.is_ready()
-        if has_slept or is_woken:
-            self._has_polled = False
-        if not has_slept or is_woken or self._stopping.is_set() or self._on_empty:
-            return False
-        if not self._has_room() or (self.finder.due_in() == 0 and self.finder.stage(self.now)):
-            return False
+    def _do_chores(self) -> None:
+        """Do what is due between claims, which is usually nothing."""
+        # In strict order, priority outranks throughput.
+        if not self._order.is_strict:
+            self._order.empty_for = self._context.stretch(EMPTY_FOR)
+        self._orphans.release_if_due(self._session, self._context.in_flight)
+        self._exhaustion.check_if_due(self._session.connection)
+        self._tally.exchange_if_due(self._session.connection)
+        self._admission.prepare(self._session.connection)
+
+    def _look_for_work(self) -> State:
+        """Return the next state. An idle claimer that nothing has woken polls, which is cheap."""
+        is_woken = self._order.woken or self._caps.needs_refill()
+        if self._state is not State.BUSY and (is_woken or self._bypass.is_ready()):
+            return State.WOKEN
+        if self._state is not State.IDLE:
+            return self._state
+        if self._stopping.is_set() or self._on_empty or not self._has_room():
+            return State.WOKEN
+        if self.finder.due_in() == 0 and self.finder.stage(self.now):
+            return State.BUSY
         has_work = self.finder.poll()
-        self._sleeper.note_polled()
-        self._has_polled = True
-        return not has_work
-
-    def _continue_after_jobs(self) -> None:
-        """Sleep if the claim has taken all the jobs there are, or else prepare for the next."""
-        order, until_empty = self._context.order, self._on_empty is not None
-        if order.expected is not None:
-            # The claim has drained its queue, and has read the time of the next waiting job.
-            self.finder.note_next_job(self._fetcher.walker.next_due)
-        if not self._is_keeping_up():
-            order.expect_any()
-            self.finder.stage_if_due(self.now)
-        self.finder.discover_if_due(force=until_empty)
-        if order.expected == set():
-            self._sleep()
-        elif order.is_empty and not until_empty:
-            # These were the last jobs, and an empty claim would compete with their handlers.
-            self._pause()
-
-    def _is_keeping_up(self) -> bool:
-        """Return whether the worker knows where its jobs are, and needs no empty claim."""
-        return (
-            self._context.order.expected is not None
-            # Otherwise it would not have learned of jobs in its other queues.
-            and (self._has_polled or self._sleeper.is_marked)
-            and min(self._sleeper.poll_in(), self.finder.due_in()) > 0
-            and not (self._caps.needs_refill() or self._on_empty)
-        )
+        self._poll_at = monotonic() + self._context.settings.poll_interval.total_seconds()
+        if not has_work:
+            return State.IDLE
+        return State.POLLED if self._order.refilled else State.BUSY
 
     def _wait_for_turn(self) -> bool:
         """Wait briefly for room in the pools and for this shard's turn. Return True on both."""
-        timeout = FULL_AFTER if self._sleeper.is_marked else CHECK_PREFETCH_EVERY
-        timeout = min(timeout, self._chores.exhaustion.due_in())
-        has_turn = self._bypass.wait_for(self._take_turn, timeout=timeout)
-        self._sleeper.apply_notifications()
+        timeout = FULL_AFTER if self._sleeper.is_marked else _CHORES_EVERY
+        take = partial(self._context.turns.take, self._session.alias, self._can_claim)
+        has_turn = self._bypass.wait_for(take, timeout=min(timeout, self._exhaustion.due_in()))
+        while self._notified:
+            self._sleeper.note_woken(queue := self._notified.pop())
+            self._order.note_refilled(queue)
         return has_turn
-
-    def _take_turn(self) -> bool:
-        return self._context.turns.take(self._shard, self._can_claim)
 
     def _can_claim(self) -> bool:
         return self._has_room() or self._bypass.is_ready()
 
     def _has_room(self) -> bool:
-        return bool(self._context.capacity.with_room(self._context.order.served))
+        return bool(self._context.capacity.with_room(self._order.served))
 
     def _claim(self, *, has_turn: bool, has_room: bool) -> list[ClaimedJob]:
-        """Claim if there is room. Even without room, hand over capped tenants' free slots."""
-        order = self._context.order
+        """Claim from one queue, and start what may run. Return blocked jobs too.
+
+        Even without a turn, hand over capped tenants' free slots.
+        """
         self._caps.before_claim()
         self._sleeper.before_claim()
-        jobs = self._fetcher.fetch(has_room=has_room) if has_turn else []
+        jobs: list[ClaimedJob] = []
         if has_turn:
-            wants_more = bool(jobs) and not (order.is_empty or order.expected == set())
-            self._context.turns.end(self._shard, wants_more=wants_more or not has_room)
+            started_at = perf_counter()
+            jobs, lane = self._bypass.claim(refills_cap=self._caps.needs_refill())
+            if is_bypass := bool(jobs):
+                self._state = State.BUSY
+            elif has_room:
+                jobs = self._claim_in_order()
+            if jobs:
+                self._start(jobs, lane, perf_counter() - started_at, is_bypass=is_bypass)
+            wants_more = bool(jobs) and not (self._order.is_empty or self._has_caught_up())
+            self._context.turns.end(self._session.alias, wants_more=wants_more or not has_room)
         self._caps.after_claim(jobs)
         return jobs
 
-    def _sleep_or_report_empty(self, *, had_none_in_flight: bool) -> None:
-        if self._on_empty is None or not had_none_in_flight:
+    def _claim_in_order(self) -> list[ClaimedJob]:
+        expects = self._state is not State.BUSY
+        jobs = self._walker.claim(
+            self._session.connection,
+            self._context.settings.claim_batch_size,
+            self._admission.room,
+            is_hurried=self._caps.needs_refill,
+            expects=expects,
+        )
+        if jobs and expects and self._walker.walks[jobs[0].queue_name].is_drained:
+            self._order.note_drained(jobs[0].queue_name)
+            self.finder.note_next_job(self._walker.next_due)
+        elif jobs:
+            self._state = State.BUSY
+        is_held = bool(self._context.in_flight) and self._caps.holds_back_jobs()
+        has_left_jobs = is_held or (bool(jobs) and self._state is State.BUSY)
+        self._bypass.note_ordinary_claim(has_left_jobs=has_left_jobs)
+        return jobs
+
+    def _start(
+        self, jobs: list[ClaimedJob], lane: str | None, seconds: float, *, is_bypass: bool
+    ) -> None:
+        connection = self._session.connection
+        jobs += self._chunks.fill(connection, jobs)
+        admitted = self._admission.admit(connection, jobs, is_bypass=is_bypass)
+        self._exhaustion.note(self._start_jobs(admitted, lane))
+        self._sleeper.note_work()
+        if admitted:
+            self._bypass.futile.clear()
+        if len(admitted) < len(jobs):
+            # Some of the others may be pending again, and their tenants have slots to refill.
+            self._state, running = State.BUSY, {job.id for job in admitted}
+            tenants = {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
+            self._context.in_flight.note_below_caps(tenants)
+        if self._sleeper.is_marked:
+            # Release the GIL briefly, or handlers would start only after the next statement.
+            self._stopping.wait(_HEAD_START)
+        # Bookkeeping comes last, so that it does not delay the handlers.
+        if self._sleeper.should_withdraw():
+            self._sleeper.withdraw()
+        self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
+
+    def _continue_after_jobs(self) -> None:
+        """Sleep if the claim has taken all the jobs there are, or else prepare for the next."""
+        until_empty = self._on_empty is not None
+        # Without a poll or an idle mark, it would not have learned of jobs in its other queues.
+        is_informed = self._state is State.POLLED or self._sleeper.is_marked
+        is_due = monotonic() >= self._poll_at or self.finder.due_in() == 0
+        if not is_informed or is_due or until_empty or self._caps.needs_refill():
+            self._state = State.BUSY
+        if self._state is State.BUSY:
+            self._stage_if_due()
+        self.finder.discover_if_due(force=until_empty)
+        if self._has_caught_up():
             self._sleep()
-        # Jobs that were waiting for the last ones to finish may still be blocked.
-        elif not self._chores.admission.unblock_all(self._session.connection):
-            self._on_empty()
+        elif self._order.is_empty and not until_empty:
+            # These were the last jobs, and an empty claim would compete with their handlers.
+            self._pause()
+
+    def _continue_without_jobs(self, *, had_none_in_flight: bool) -> None:
+        if self.finder.stage(self.now):
+            self._state = State.BUSY
+        elif not self.finder.discover_if_due(force=self._on_empty is not None):
+            self._poll_at = monotonic() + self._context.settings.poll_interval.total_seconds()
+            if self._on_empty is None or not had_none_in_flight:
+                self._sleep()
+            # Jobs that were waiting for the last ones to finish may still be blocked.
+            elif not self._admission.unblocker.unblock_all(self._session.connection):
+                self._on_empty()
+
+    def _has_caught_up(self) -> bool:
+        return self._state is not State.BUSY and not self._order.refilled
+
+    def _stage_if_due(self) -> None:
+        if self.finder.stage_if_due(self.now):
+            self._state = State.BUSY
 
     def _pause(self) -> None:
         """Wait for a wake-up, but only briefly: no claim has proved that every queue is empty."""
-        longest = self._context.stretch(POLL_EVERY, trips=_HANDOFF_TRIPS)
-        timeout = min(longest, self.finder.due_in(), self._chores.due_in())
-        self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=timeout)
+        longest = min(self._context.stretch(POLL_EVERY, trips=_HANDOFF_TRIPS), self._due_in())
+        in_flight = self._context.in_flight
+        in_flight.wait_for(lambda: bool(in_flight.below_caps), timeout=longest)
 
     def _sleep(self) -> None:
-        self._context.order.expect_none()
-        timers = [self.finder.due_in, self._chores.due_in, self._sleeper.poll_in]
-        self._sleeper.sleep(timers, self._note_waiting)
-        self._has_slept = True
+        self._state = State.IDLE
+        self._order.refilled.clear()
+        longest = min(self._due_in(), max(0.0, self._poll_at - monotonic()))
+        self._sleeper.sleep(longest, self._note_waiting)
+
+    def _due_in(self) -> float:
+        """Return the seconds until a waiting job or a chore is due."""
+        timers = (self.finder, self._exhaustion, self._admission.unblocker)
+        return min(timer.due_in() for timer in timers)
 
     def _after_error(self) -> None:
-        self._context.turns.end(self._shard, wants_more=False)
+        self._state = State.BUSY
+        self._context.turns.end(self._session.alias, wants_more=False)
         # A server crash empties the workers table, and with it the flag that requests a NOTIFY.
         self._sleeper.note_unsure()
-        self._context.order.expect_any()
-        self._chores.orphans.note_error()
+        self._orphans.note_error()
 
     def _before_end(self) -> None:
         self._sleeper.withdraw()
-        self._chores.release_orphans()
+        self._orphans.release_if_due(self._session, self._context.in_flight)

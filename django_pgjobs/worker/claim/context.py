@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from random import Random
 
 from ...conf import PgJobsSettings
 from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
-from ..attempts import AttemptsInFlight
+from ..attempts import Attempt, AttemptsInFlight
 from ..capacity import Capacity, Turns
+from ..options import WorkerOptions
 from .queue_order import QueueOrder
 
 
@@ -21,14 +23,18 @@ class ClaimContext:
     session: Session
     worker_id: WorkerId
     settings: PgJobsSettings
+    options: WorkerOptions
     order: QueueOrder
     in_flight: AttemptsInFlight
+    #: Returns the attempts in flight on all shards.
+    all_attempts: Callable[[], Iterable[Attempt]]
+    pool_of: Callable[[str], str]
     capacity: Capacity
     turns: Turns
     stopping: threading.Event
     random: Random
 
-    def stretch(self, seconds: float, *, trips: int) -> float:
+    def stretch(self, seconds: float, *, trips: int = 25) -> float:
         """Lengthen an interval to some round trips, but not beyond the poll interval.
 
         Otherwise the claimer of a distant server would spend its time on periodic checks.

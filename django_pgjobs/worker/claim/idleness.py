@@ -15,7 +15,7 @@ mark when jobs arrive only occasionally, or it would update the mark twice for e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from datetime import timedelta
 from time import monotonic
 from typing import Final
@@ -68,7 +68,7 @@ class IdleBackoff:
         self._worked_at = self._busy_since = monotonic()
         #: The queues in the mark, or None while that is unknown.
         self._marked: frozenset[str] | None = frozenset()
-        self._marked_at = self._queue_added_at = self._poll_at = 0.0
+        self._marked_at = self._queue_added_at = 0.0
 
     @property
     def is_marked(self) -> bool:
@@ -89,18 +89,6 @@ class IdleBackoff:
         self._wait = min(max(POLL_EVERY, wait), FIRST_POLL_WITHIN)
         self._worked_at = now
         self._polls_left = 0
-
-    def note_polled(self) -> None:
-        """Note that the worker has checked all of its queues."""
-        self._poll_at = monotonic() + self._longest
-
-    def poll_soon(self) -> None:
-        """Make the next check due now. Thread-safe."""
-        self._poll_at = 0.0
-
-    def poll_in(self) -> float:
-        """Return the seconds until it must do so again, however often it is woken meanwhile."""
-        return max(0.0, self._poll_at - monotonic())
 
     def should_mark(self, queues: frozenset[str]) -> bool:
         """Return whether to mark the worker idle for ``queues``, which have slots but no jobs."""
@@ -152,8 +140,6 @@ class Sleeper(IdleBackoff):
         super().__init__(context.settings.poll_interval, listens=context.settings.listen)
         self._context = context
         self._bypass = bypass
-        #: Queues that the listener's thread has received a notification for.
-        self.notified: set[str] = set()
         self._skipped: frozenset[str] = frozenset()
 
     def before_claim(self) -> None:
@@ -161,18 +147,8 @@ class Sleeper(IdleBackoff):
         served = self._context.order.served
         self._skipped = served - self._context.capacity.with_free_slots(served)
 
-    def apply_notifications(self) -> None:
-        """Stop treating the notified queues as empty."""
-        while self.notified:
-            queue = self.notified.pop()
-            self.note_woken(queue)
-            self._context.order.note_refilled(queue)
-
-    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> None:
-        """Sleep until woken, until a full pool frees a slot, or until a poll or a timer is due.
-
-        Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
-        """
+    def sleep(self, longest: float, on_sleep: Callable[[], None]) -> None:
+        """Sleep until woken, or until a full pool frees a slot. Calls ``on_sleep`` first."""
         self._follow_pooler()
         capacity, order = self._context.capacity, self._context.order
         free = capacity.with_free_slots(order.served)
@@ -190,14 +166,9 @@ class Sleeper(IdleBackoff):
             return
         if self.should_mark(free):
             self._mark(free)
-        timeout = min(self.next_wait(free), *(timer() for timer in timers))
+        timeout = min(self.next_wait(free), longest)
         on_sleep()
         self._bypass.wait_for(has_new_slot, timeout=timeout)
-
-    def withdraw_if_busy(self) -> None:
-        """Withdraw the mark if the worker has been continuously busy."""
-        if self.should_withdraw():
-            self.withdraw()
 
     def withdraw(self, keep: frozenset[str] = frozenset()) -> None:
         """Withdraw the mark for all queues but ``keep``, and wake other workers.

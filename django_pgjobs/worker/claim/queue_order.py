@@ -2,19 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterable, Mapping
-from math import inf
 from time import monotonic
 from typing import Final
 
-from ...definitions.definition import queue_problems
-from ...parsing import parse_list, short_repr
-
-#: The weight of a queue that was not given one.
-DEFAULT_WEIGHT: Final = 1
-
-MAX_WEIGHT: Final = 1000
+from ..options import DEFAULT_WEIGHT
 
 #: Seconds that an empty queue is tried after the others. Checking a queue takes as long as
 #: claiming dozens of jobs, and a busy worker has more than this much work in flight.
@@ -38,9 +30,7 @@ class QueueOrder:
     Proportional-Share Resource Management", MIT, 1995.
 
     Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
-
-    A worker that keeps up learns of each job from a wake-up or a poll. It *expects* jobs in those
-    queues, and tries them first. Once a claim may have left jobs behind, any queue may have some.
+    A claim that ``expects`` its jobs in the ``refilled`` queues tries those first.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
@@ -54,7 +44,7 @@ class QueueOrder:
         self.compares_priorities = False
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
-        self._empty_for = EMPTY_FOR
+        self.empty_for = EMPTY_FOR
         self._virtual_time = 0.0
         #: When each queue that was given to ``add`` last had jobs.
         self._used_at: dict[str, float] = {}
@@ -62,11 +52,8 @@ class QueueOrder:
         self.woken: set[str] = set()
         self._preferred: str | None = None
         self._has_just_preferred = False
-        #: The only queues that should have jobs, or None if any may.
-        self.expected: set[str] | None = None
-
-    def __contains__(self, queue: str) -> bool:
-        return queue in self._weights
+        #: The queues that have got jobs since the claimer last slept, and are not drained.
+        self.refilled: set[str] = set()
 
     @property
     def names(self) -> list[str]:
@@ -86,12 +73,11 @@ class QueueOrder:
         """True if it is cheaper to list the queues that have jobs than to try each queue."""
         return len(self._weights) > FEW_QUEUES
 
-    @property
-    def should_list(self) -> bool:
-        """True if the next claim should start by listing the queues that have jobs."""
+    def should_list(self, *, expects: bool) -> bool:
+        """Return whether the next claim should start by listing the queues that have jobs."""
         # A preferred queue goes first whatever the list says, so a woken worker need not wait.
         is_preferred = self._preferred and not self._has_just_preferred
-        is_decided = (is_preferred or self.expected) and not self.is_strict
+        is_decided = (is_preferred or (expects and self.refilled)) and not self.is_strict
         return self.has_many and monotonic() >= self._listed_until and not is_decided
 
     def was_empty(self, queue: str) -> bool:
@@ -99,7 +85,7 @@ class QueueOrder:
         # In strict order, skipping must not favor a later queue for longer than EMPTY_FOR.
         return monotonic() < self._empty_until[queue] + (0.0 if self.is_strict else EMPTY_FOR)
 
-    def candidates(self) -> list[str]:
+    def candidates(self, *, expects: bool = False) -> list[str]:
         """Return the active queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
         preferred, self._preferred = self._preferred, None
@@ -117,7 +103,7 @@ class QueueOrder:
             self.active,
             key=lambda queue: (
                 queue != preferred,
-                queue not in (self.expected or ()),
+                not (expects and queue in self.refilled),
                 now < self._empty_until[queue],
                 self._positions[queue],
                 self._ranks[queue],
@@ -130,10 +116,6 @@ class QueueOrder:
             self.served.intersection(queues),
             key=lambda one: (0.0 if self.is_strict else self._positions[one], self._ranks[one]),
         )
-
-    def by_priority(self, queues: list[str], priorities: Mapping[str, int]) -> list[str]:
-        """Sort by the ``priorities`` of their next jobs, then by rank. Empty ones go last."""
-        return sorted(queues, key=lambda one: (-priorities.get(one, -inf), self._ranks[one]))
 
     def prefer(self, queue: str) -> None:
         """Try ``queue`` first in the next claim, unless the order is strict. Thread-safe."""
@@ -151,49 +133,34 @@ class QueueOrder:
         weight = self._weights.get(queue, DEFAULT_WEIGHT)
         self._positions[queue] = self._virtual_time + jobs / weight
 
-    def trust_for(self, seconds: float) -> None:
-        """Replace ``EMPTY_FOR``, except in strict order, where priority outranks throughput."""
-        if not self.is_strict:
-            self._empty_for = seconds
-
     def note_empty(self, queue: str) -> None:
         """Note that a claim found ``queue`` empty."""
-        self._empty_until[queue] = monotonic() + self._empty_for
+        self._empty_until[queue] = monotonic() + self.empty_for
 
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again, so that it no longer comes last."""
-        if queue in self:
+        if queue in self._weights:
             self.active.add(queue)
+            self.refilled.add(queue)
             self._empty_until[queue] = 0.0
-            if self.expected is not None:
-                self.expected.add(queue)
-
-    def expect_none(self) -> None:
-        """Note that the worker has caught up, so that only refilled queues can have jobs."""
-        self.expected = set()
-
-    def expect_any(self) -> None:
-        """Note that there may be jobs in any queue."""
-        self.expected = None
 
     def note_drained(self, queue: str) -> None:
         """Note that a claim has taken the last pending jobs of ``queue``."""
-        if self.expected is not None:
-            self.expected.discard(queue)
-            if self.has_many:
-                self.active.discard(queue)
+        self.refilled.discard(queue)
+        if self.has_many:
+            self.active.discard(queue)
 
     def note_listed(self, queues: Iterable[str]) -> None:
         """Note that only ``queues`` have pending jobs, so that no other is tried."""
         self.active = {queue for queue in queues if queue in self._weights}
-        self._listed_until = monotonic() + self._empty_for
+        self._listed_until = monotonic() + self.empty_for
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve these queues too, with the default weight."""
         for queue in queues:
-            if queue in self._used_at or queue not in self._weights:
+            if (is_new := queue not in self._weights) or queue in self._used_at:
                 self._used_at[queue] = monotonic()
-            if queue not in self._weights:
+            if is_new:
                 self._ranks[queue] = next(reversed(self._ranks.values()), -1) + 1
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
@@ -219,30 +186,3 @@ class QueueOrder:
             self._empty_until[queue] = 0.0
         self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)
         self.served, self.active = frozenset(queues), set(queues)
-
-
-def undeclared(queues: Iterable[str], declared: Iterable[str]) -> list[str]:
-    """Return the ``queues`` that no job declares, which may be typos."""
-    known = set(declared)
-    return [queue for queue in queues if queue not in known]
-
-
-def parse_queues(text: str) -> dict[str, int]:
-    """Parse ``critical=5,default=3,bulk`` into weights. Raise ValueError if it is invalid."""
-    weights: dict[str, int] = {}
-    for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
-        name, equals, weight = part.partition("=")
-        for problem in queue_problems(name):
-            advice = " To serve all queues, omit --queues." if "*" in name else ""
-            raise ValueError(problem + advice)
-        if name in weights:
-            raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
-        if equals and not (
-            weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MAX_WEIGHT
-        ):
-            raise ValueError(
-                f"The weight of queue {name!r} must be a whole number from 1 to {MAX_WEIGHT}, "
-                f"not {short_repr(weight)}."
-            )
-        weights[name] = int(weight) if equals else DEFAULT_WEIGHT
-    return weights

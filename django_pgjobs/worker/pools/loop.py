@@ -13,7 +13,7 @@ from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
 
-from ..attempts import Attempt
+from ..attempts import Attempt, line_up, take_all
 from ..run.outcomes.end_attempt import end
 from ..run.outcomes.reporting import log_aside
 from ..run.stacks import Snapshot, stack_of_task, take_snapshot
@@ -115,7 +115,7 @@ class LoopPool:
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Run attempts in this order, as slots become free."""
         self._last_activity = monotonic()
-        self._waiting.extend(attempts)
+        line_up(self._waiting, attempts)
         self.call(self._fill)
 
     def begin_drain(self) -> list[Attempt]:
@@ -123,14 +123,7 @@ class LoopPool:
 
         If one gets a task at the same moment, ``work`` requeues it.
         """
-        return self._take_waiting()
-
-    def _take_waiting(self) -> list[Attempt]:
-        taken: list[Attempt] = []
-        with suppress(IndexError):
-            while True:
-                taken.append(self._waiting.popleft())
-        return taken
+        return take_all(self._waiting)
 
     def remove_stalled(self, after: float) -> list[Attempt]:
         """Remove and return the attempts that are waiting behind slow handlers.
@@ -140,7 +133,7 @@ class LoopPool:
         is_free = len(self._running) < self.size
         if is_free or monotonic() - self._last_activity < after:
             return []
-        return self._take_waiting()
+        return take_all(self._waiting)
 
     def interrupt(self, attempt: Attempt) -> None:
         """Cancel the attempt's task, but only once, so that its handler can clean up."""
@@ -267,7 +260,7 @@ class LoopPool:
             self._is_paused = True
             self._loop.call_later(_PAUSE, self._resume)
             return
-        with suppress(IndexError):  # nothing is waiting, or _take_waiting got there first
+        with suppress(IndexError):  # nothing is waiting, or take_all got there first
             while len(self._running) < self.size:
                 self._start(self._waiting.popleft(), next(self._turns))
                 self._last_activity = monotonic()

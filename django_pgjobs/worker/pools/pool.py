@@ -56,7 +56,7 @@ class Pool(Protocol):
         """Start the pool. Called once, before any other method."""
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts in this order, as slots become free."""
+        """Run attempts in this order, as slots become free. An express one goes first."""
 
     def begin_drain(self) -> list[Attempt]:
         """Start a graceful shutdown: notify the handlers, and return the unstarted attempts."""

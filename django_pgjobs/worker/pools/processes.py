@@ -17,7 +17,7 @@ from typing import Final
 
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted
-from ..attempts import Attempt
+from ..attempts import Attempt, line_up
 from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.connections.cleanup import close_connections
@@ -92,7 +92,7 @@ class ProcessPool:
         """Run attempts in this order, as processes become free."""
         with self._changed:
             self._last_activity = monotonic()
-            self._waiting.extend(one for one in attempts if not one.is_suspect)
+            line_up(self._waiting, (one for one in attempts if not one.is_suspect))
             if suspects := [one for one in attempts if one.is_suspect]:
                 self._suspects.extend(suspects)
                 self._admit_suspect()

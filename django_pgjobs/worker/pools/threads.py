@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import itertools
 import threading
+from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 from time import monotonic
 
 from ...exceptions import JobTimeout
-from ..attempts import Attempt
+from ..attempts import Attempt, line_up, take_all
 from ..run.connections.cleanup import close_connections
 from ..run.handler_call import call
 from ..run.slots import repair_slot, return_connections
@@ -42,7 +42,9 @@ class ThreadPool:
         self.size = size
         self._may_start = may_start
         self._work = work
-        self._waiting: SimpleQueue[Attempt | None] = SimpleQueue()
+        self._waiting = deque[Attempt]()
+        # Each item wakes a thread: True to take an attempt, and False to exit.
+        self._calls: SimpleQueue[bool] = SimpleQueue()
         self._running: dict[int, Attempt] = {}
         self._abandoned: set[int] = set()
         self._leaving = threading.Lock()
@@ -77,30 +79,22 @@ class ThreadPool:
     def submit(self, attempts: Sequence[Attempt]) -> None:
         """Run attempts in this order, as threads become free."""
         self._last_activity = monotonic()
-        for attempt in attempts:
-            self._waiting.put(attempt)
+        line_up(self._waiting, attempts)
+        for _ in attempts:
+            self._calls.put(True)
 
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started.
 
         If a thread takes one at the same moment, ``work`` requeues it.
         """
-        return self._take_waiting()
-
-    def _take_waiting(self) -> list[Attempt]:
-        taken: list[Attempt] = []
-        with suppress(Empty):
-            while True:
-                attempt = self._waiting.get_nowait()
-                if attempt is not None:
-                    taken.append(attempt)
-        return taken
+        return take_all(self._waiting)
 
     def remove_stalled(self, after: float) -> list[Attempt]:
         """Remove and return the attempts that are waiting behind slow handlers."""
-        if self._waiting.empty() or monotonic() - self._last_activity < after:
+        if not self._waiting or monotonic() - self._last_activity < after:
             return []
-        waiting = self._take_waiting()
+        waiting = take_all(self._waiting)
         free = max(0, self.size - len(self._running) + len(self._abandoned))
         self.submit(waiting[:free])
         return waiting[free:]
@@ -143,7 +137,7 @@ class ThreadPool:
     def stop(self) -> None:
         """Let each thread exit as soon as it is idle. Does not wait."""
         for _ in range(self.size):
-            self._waiting.put(None)
+            self._calls.put(False)
 
     def _add_thread(self) -> None:
         name = f"pgjobs-handler-{next(self._numbers)}"
@@ -167,9 +161,12 @@ class ThreadPool:
         while True:
             if not self._may_start(CHECK_EVERY):
                 continue
-            attempt = self._waiting.get()
-            if attempt is None:
+            if not self._calls.get():
                 return
+            try:
+                attempt = self._waiting.popleft()
+            except IndexError:  # it has been removed
+                continue
             self._last_started = ident
             self._running[ident] = attempt
             self._last_activity = monotonic()

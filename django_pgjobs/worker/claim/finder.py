@@ -1,0 +1,144 @@
+"""Find work that a claim cannot see: waiting jobs that are due, and undeclared queues."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from math import inf
+from time import monotonic
+from typing import Final
+
+from ...definitions.registry import Registry
+from ...states import SETTLE_QUEUE
+from ...store.celery_tasks import is_task_next
+from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
+from ...store.execute import Executor
+from ..options import WorkerOptions
+from .context import ClaimContext
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: Seconds between searches for undeclared queues.
+DISCOVER_EVERY: Final = 5.0
+
+#: Seconds between staging runs of a busy worker.
+STAGE_EVERY: Final = 0.1
+
+_MAX_STAGED: Final = 1_000
+
+#: The most queues that a poll reads. Other workers may serve thousands.
+_MAX_POLLED: Final = 20
+
+#: Seconds until an undeclared queue that had a Celery task is checked again.
+_RECHECK_AFTER: Final = 30.0
+
+
+@dataclass(slots=True)
+class WorkFinder:
+    """Stages due jobs, polls, and discovers queues, except those ``left`` to ``celery worker``."""
+
+    context: ClaimContext
+    discovers_queues: bool
+    left: CeleryQueues | None = None
+    discover_at: float = 0.0
+    _stage_at: float = 0.0
+    _next_job_at: float = inf
+
+    def stage(self, now: datetime | None) -> bool:
+        """Make the jobs pending that are due by ``now``. Return whether there were any."""
+        result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
+        self.note_next_job(result.next_due)
+        longest = self.context.stretch(STAGE_EVERY)
+        self._stage_at = monotonic() + max(STAGE_EVERY, min(longest, self.due_in()))
+        return result.staged > 0
+
+    def poll(self) -> bool:
+        """Return whether there may be jobs to claim or to stage, and note the refilled queues."""
+        connection, order = self.context.session.connection, self.context.order
+        queues, unpaused, next_due = poll_queues(connection, limit=_MAX_POLLED)
+        if len(queues) >= _MAX_POLLED:
+            return True
+        self.note_next_job(next_due)
+        if self.discovers_queues:
+            self._discover(queues)
+        for queue in unpaused:
+            order.note_refilled(queue)
+        return self.due_in() == 0 or not order.served.isdisjoint(unpaused)
+
+    def list_pending(self) -> list[str]:
+        """Return the worker's unpaused queues that have pending jobs, including new ones."""
+        queues, unpaused, _ = poll_queues(self.context.session.connection, limit=None)
+        if self.discovers_queues and self._discover(queues):
+            self.context.in_flight.wake_claimer()
+        return sorted(self.context.order.served.intersection(unpaused))
+
+    def note_next_job(self, due_in: timedelta | None) -> None:
+        """Set the timer for the first waiting job."""
+        self._next_job_at = inf if due_in is None else monotonic() + due_in.total_seconds()
+
+    def stage_if_due(self, now: datetime | None) -> bool:
+        """Call ``stage``, at most once in ``STAGE_EVERY`` seconds."""
+        return monotonic() >= self._stage_at and self.stage(now)
+
+    def due_in(self) -> float:
+        """Return the seconds until the next waiting job is due."""
+        return max(0.0, self._next_job_at - monotonic())
+
+    def discover_if_due(self, *, force: bool) -> bool:
+        """Start serving undeclared queues that have jobs. Return whether any are new."""
+        if not (self.discovers_queues and (force or monotonic() >= self.discover_at)):
+            return False
+        return self._discover(list_queues(self.context.session.connection))
+
+    def _discover(self, queues: list[str]) -> bool:
+        order = self.context.order
+        if self.left:
+            new = self.left.exclude(self.context.session.connection, set(queues) - order.served)
+            queues = [*order.served.intersection(queues), *new]
+        has_new = not order.served.issuperset(queues)
+        order.add(queues)
+        order.forget_unused(lambda: {one.job.queue_name for one in self.context.in_flight.all()})
+        self.discover_at = monotonic() + DISCOVER_EVERY
+        return has_new
+
+    def has_work_left(self) -> bool:
+        """Return whether a job could run now even though no claim has found it."""
+        queues = None if self.discovers_queues and not self.left else self.context.order.names
+        return find_work_left(self.context.session.connection, queues)
+
+
+@dataclass(slots=True)
+class CeleryQueues:
+    """The queues that only tasks declare, and undeclared ones to which a call has sent a task."""
+
+    declared: frozenset[str]
+    _found: dict[str, float] = field(default_factory=dict)
+
+    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+        """Return those of some newly discovered queues that are known not to be Celery's."""
+        now = monotonic()
+        self._found = {name: at for name, at in self._found.items() if now < at + _RECHECK_AFTER}
+        unknown = sorted(set(queues).difference(self.declared, self._found))
+        answers = {queue: is_task_next(connection, queue) for queue in unknown}
+        self._found |= {queue: now for queue in unknown if answers[queue]}
+        return [queue for queue in unknown if answers[queue] is False]
+
+
+def find_celery_queues(options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
+    """Return the queues that a worker leaves alone, or None if it has no reason to."""
+    if options.queues is not None or options.settings.serve_celery_queues:
+        return None
+    of_tasks = {one.queue for one in registry if one.is_foreign and one.queue} - {SETTLE_QUEUE}
+    default = options.settings.default_queue
+    of_jobs = {one.queue or default for one in registry if not one.is_foreign}
+    for queue in sorted(of_tasks & of_jobs):
+        logger.warning(
+            "jobs and Celery tasks share a queue, so this worker runs both. To leave the tasks to "
+            "celery worker, give the jobs another queue or PGJOBS['DEFAULT_QUEUE']: queue=%s",
+            queue,
+        )
+    if left := of_tasks - of_jobs:
+        logger.info("queues are left to celery worker: queues=%s", ",".join(sorted(left)))
+    return CeleryQueues(frozenset(left)) if of_tasks else None

@@ -1,0 +1,82 @@
+"""Who gets a pool's slots. Pure functions, which change nothing and read no clock.
+
+**A free slot goes to the job name that holds the fewest.** On a tie it goes to the name whose turn
+is next, and then to the oldest job. The tenants' weights and the priorities come before that.
+
+Prefetched jobs count by the slots that they keep busy, so a slot is one slow job or many fast
+ones: see ``Load.jobs_per_slot``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from math import ceil
+from random import Random
+
+from ...store.bypass import NextJob, Pick
+from ..capacity import Load
+
+#: The jobs in flight, by tenant and name.
+Held = Mapping[tuple[int, str], int]
+
+
+def find_rivals(next_jobs: Sequence[NextJob]) -> list[NextJob]:
+    """Return the next jobs that no higher priority of their tenant precedes, most urgent first."""
+    rivals, highest = [], dict[int, int]()
+    for job in sorted(next_jobs, key=lambda one: one.claim_order):
+        if job.priority >= highest.get(job.tenant_id, job.priority):
+            highest[job.tenant_id] = job.priority
+            rivals.append(job)
+    return rivals
+
+
+def share_slots(
+    rivals: Sequence[NextJob], load: Load, held: Held, room: int, random: Random
+) -> list[Pick]:
+    """Deal the free slots, as up to ``room`` jobs."""
+    slots = min(room, max(1, ceil(load.size - load.taken)))
+    needs = _find_needs(rivals, held, slots, load.jobs_per_slot)
+    slots_of = {job.job_name: load.slots_of(job.job_name) for job in rivals}
+    dealt, of_tenants = Counter[NextJob](), Counter[int]()
+    for _ in range(slots):
+        (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
+        own = (job for job in rivals if job.tenant_id == tenant)
+        job = min(own, key=lambda one: (slots_of[one.job_name], load.times.turn_of(one.job_name)))
+        if job.room is None or of_tenants[tenant] < job.room:
+            most = max(1, min(room, job.room or room) // slots)
+            dealt[job] += min(round(load.jobs_per_slot(job.job_name)), most)
+            slots_of[job.job_name] += 1
+        of_tenants[tenant] += 1
+        needs[tenant] -= 1
+    # The claim checks a cap for each pick by itself, so a capped tenant gets only its first.
+    first = {job.tenant_id: job for job in reversed(dealt)}
+    return [
+        Pick(job.tenant_id, [job.job_name], jobs, job.priority)
+        for job, jobs in dealt.items()
+        if job.room is None or job is first[job.tenant_id]
+    ]
+
+
+def share_in_order(
+    next_jobs: Sequence[NextJob], held: Held, room: int, random: Random
+) -> list[Pick]:
+    """Give ``room`` to each tenant's most urgent jobs."""
+    needs = _find_needs(next_jobs, held, room, lambda name: 1)
+    quotas = Counter(random.choices(list(needs), list(needs.values()), k=room))
+    picks = {tenant: Pick(tenant, [], jobs) for tenant, jobs in quotas.items()}
+    for job in next_jobs:
+        if job.tenant_id in picks:
+            picks[job.tenant_id].names.append(job.job_name)
+    return list(picks.values())
+
+
+def _find_needs(
+    next_jobs: Sequence[NextJob], held: Held, more: int, per_unit: Callable[[str], float]
+) -> dict[int, float]:
+    """Return what each tenant lacks of its share once there is ``more``, as claim_jobs does."""
+    weights, has = {job.tenant_id: job.weight for job in next_jobs}, defaultdict[int, float](float)
+    for (tenant, name), jobs in held.items():
+        has[tenant] += jobs / per_unit(name)
+    per_weight = (sum(has[tenant] for tenant in weights) + more) / sum(weights.values())
+    return {tenant: max(0.0, per_weight * weights[tenant] - has[tenant]) for tenant in weights}
