@@ -24,9 +24,17 @@ POOLS: Final = (THREADS, ASYNC, PROCESSES)
 _SPARE_THREADS: Final = 3
 
 
-def count_spare_threads(settings: PgJobsSettings, *, is_default: bool) -> int:
-    """Return the threads beyond a worker's concurrency. One that was chosen is a maximum."""
-    return _SPARE_THREADS if settings.fair_names and is_default else 0
+def count_spare_threads(
+    settings: PgJobsSettings, pools: Iterable[int], *, is_default: bool
+) -> int:
+    """Return the threads beyond a worker's concurrency. One that was chosen is a maximum.
+
+    There is only one if any of Django's connection ``pools`` may be too small for more.
+    """
+    if not (settings.fair_names and is_default):
+        return 0
+    needed = settings.concurrency + _SPARE_THREADS + settings.async_threads
+    return _SPARE_THREADS if all(size >= needed for size in pools) else 1
 
 
 def count_threads(settings: PgJobsSettings, jobs: Iterable[JobDefinition], threads: int) -> int:

@@ -16,6 +16,7 @@ from ..definitions.definition import queue_problems
 from ..definitions.pools import ASYNC, PROCESSES, THREADS, count_spare_threads, count_threads
 from ..definitions.registry import Registry
 from ..parsing import parse_list, short_repr
+from ..store.connections.backends import read_pool_sizes
 from .capacity import SPARE
 from .extensions import find_extension
 from .pools.pool import pools_wanted
@@ -83,7 +84,8 @@ class WorkerOptions:
     @property
     def spare_threads(self) -> int:
         """The threads beyond ``concurrency``."""
-        return count_spare_threads(self.settings, is_default=self.is_concurrency_default)
+        pools = read_pool_sizes().values()
+        return count_spare_threads(self.settings, pools, is_default=self.is_concurrency_default)
 
     def count_threads(self, registry: Registry) -> int:
         """Return how many threads of the worker's own process may hold a Django connection."""

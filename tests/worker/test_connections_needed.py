@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from django.db import connections
 
 from django_pgjobs.conf import PgJobsSettings, get_settings
 from django_pgjobs.definitions.definition import JobDefinition
@@ -58,22 +59,41 @@ def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, 
     assert connections_needed(options, declared, maintains=maintains) == needed
 
 
-@pytest.mark.parametrize("chosen", [{}, {"CONCURRENCY": 10}])
-def test_the_doctor_and_the_guide_want_the_pool_size_that_the_worker_wants(
-    settings, monkeypatch, chosen
+@pytest.mark.parametrize(
+    ("chosen", "size", "spare", "is_enough"),
+    [
+        ({}, 14, 1, False),
+        ({}, 15, 1, True),
+        ({}, 16, 1, True),
+        ({}, 17, 3, True),
+        ({"CONCURRENCY": 10}, 13, 0, False),
+        ({"CONCURRENCY": 10}, 14, 0, True),
+    ],
+)
+def test_the_doctor_and_the_worker_agree_on_a_pool_size(
+    settings, monkeypatch, chosen, size, spare, is_enough
 ):
     settings.PGJOBS = {"FAIR_NAMES": True, **chosen}
     jobs = declaring(is_async=True)
+    monkeypatch.setattr(live_checks, "registry", jobs)
+    monkeypatch.setitem(connections.settings["default"]["OPTIONS"], "pool", {"max_size": size})
     worker = replace(
         options(), concurrency=10, settings=get_settings(), is_concurrency_default=not chosen
     )
-    needed = worker.count_threads(jobs)
-    monkeypatch.setattr(live_checks, "registry", jobs)
-    monkeypatch.setattr(live_checks, "read_pool_sizes", lambda: {"a": needed, "b": needed - 1})
+
+    assert worker.spare_threads == spare
+    assert (worker.count_threads(jobs) <= size) is is_enough
+    assert bool(live_checks._check_pools(get_settings()).findings) is not is_enough
+
+
+def test_the_guides_pool_has_room_for_every_thread(settings):
+    settings.PGJOBS = {"FAIR_NAMES": True}
+    worker = replace(
+        options(), concurrency=10, settings=get_settings(), is_concurrency_default=True
+    )
     guide = (Path(__file__).parents[2] / "docs/operate/databases.md").read_text()
 
-    assert len(live_checks._check_pools(get_settings()).findings) == 1
-    assert (f'"max_size": {needed}' in guide) is not bool(chosen)
+    assert f'"max_size": {worker.count_threads(declaring(is_async=True))}' in guide
 
 
 def test_enough_connections_cause_no_warning():
