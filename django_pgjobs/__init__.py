@@ -18,8 +18,8 @@ from .definitions.schedules.previews import UpcomingSlot
 from .definitions.schedules.previews import preview as preview_schedule
 from .definitions.schedules.slots import ScheduledSlot
 from .definitions.steps.waits import Message
-from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze
+from .parsing.tenants import tenant_number
 from .producer.decorator import job, schedule
 from .producer.handles.enqueued import Batch, EnqueuedJob, aget_job, aget_jobs, get_job, get_jobs
 from .producer.handles.output import JobOutput

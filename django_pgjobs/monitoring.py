@@ -11,6 +11,7 @@ from .observability.diagnosis import Diagnosis
 from .observability.scaling import read_wanted_slots
 from .observability.status.health_report import report_health
 from .parsing import Duration, parse_duration, parse_id
+from .parsing.tenants import Tenant, plain_tenant
 from .producer.handles.enqueued import EnqueuedJob
 from .producer.jobs import Job
 from .store.monitoring.errors import ErrorGroup
@@ -55,7 +56,7 @@ def error_groups(
     within: Duration = timedelta(days=1),
     *,
     job: Job[..., Any] | str | None = None,
-    tenants: Collection[int] | None = None,
+    tenants: Collection[Tenant] | None = None,
     limit: int = 50,
 ) -> list[ErrorGroup]:
     """Return recent errors in groups: those with dead jobs first, then the most frequent.
@@ -63,8 +64,8 @@ def error_groups(
     Errors are in the same group if they have the same class and passed through the same functions.
     """
     name = job.name if isinstance(job, Job) else job
-    period = parse_duration(within)
-    return errors.error_groups(within=period, job=name, tenants=tenants, limit=limit)
+    ids = None if tenants is None else [*map(plain_tenant, tenants)]
+    return errors.error_groups(within=parse_duration(within), job=name, tenants=ids, limit=limit)
 
 
 def register_prometheus(registry: CollectorRegistry | None = None) -> None:

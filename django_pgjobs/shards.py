@@ -16,13 +16,14 @@ from django.db import Error, OperationalError, connections
 from .conf import MAX_SHARDS, chosen_shard, find_function, first_shard, get_settings, get_shards
 from .exceptions import ShardUnavailable
 from .parsing.suggestions import suggest
+from .parsing.tenants import Tenant, plain_tenant
 from .store.outages import is_unavailable
 from .store.shards.ids import FIRST_ID, find_known_ids
 
 T = TypeVar("T")
 
 
-def shard_for(*, tenant: int = 0, queue: str | None = None) -> str:
+def shard_for(*, tenant: Tenant = 0, queue: str | None = None) -> str:
     """Return the alias of the shard that receives a tenant's jobs in a queue.
 
     Raises:
@@ -32,7 +33,7 @@ def shard_for(*, tenant: int = 0, queue: str | None = None) -> str:
     for alias, shard in get_shards().items():
         if queue in shard.queues:
             return alias
-    return shard_of_tenant(tenant)
+    return shard_of_tenant(tenant if type(tenant) is int else plain_tenant(tenant))
 
 
 def shard_of_tenant(tenant: int) -> str:

@@ -19,11 +19,11 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import is_own, tenants_of
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
+from ..observability.tenant_names import names_of, tenant_in
 from ..states import EVENT_JOBS, JobStatus
 from .common.base import LinkedAdmin, may_see_payloads
 from .common.links import admin_url
 from .common.pagers import Pager
-from .common.tenant_names import names_of, tenant_in
 from .common.timeouts import with_timeout
 from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
 from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column

@@ -11,11 +11,11 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import tenants_of
 from ..conf import get_connection, get_settings
 from ..observability.durations import age_of
+from ..observability.tenant_names import names_of
 from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
 from .common.links import admin_url
 from .common.lists import ListPage
 from .common.pagers import Paged, Pager
-from .common.tenant_names import names_of
 from .common.timeouts import cached
 
 
@@ -25,14 +25,12 @@ class TenantLine:
 
     Attributes:
         row: The tenant's statistics.
-        name: The project's name for the tenant, or empty.
         reason: Why the tenant's jobs are waiting, if known.
         is_late: The oldest pending job has waited longer than its queue's target.
         settings: The URL of the form that changes or adds the tenant's settings.
     """
 
     row: TenantRow
-    name: str
     reason: str
     is_late: bool
     settings: str
@@ -47,14 +45,14 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     others = Pager(request, TENANTS_AT_MOST, "settings").read(
         page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
     )
-    names = names_of([*busy, *(row.pk for row in others)])
-    lines = [_line_of(request, row, names) for row in rows or ()]
+    lines = [_line_of(request, row) for row in rows or ()]
     has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
         "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
-        "others": others.with_rows((row, names.get(row.pk)) for row in others),
+        "others": others,
+        "tenant_names": names_of([*busy, *(row.pk for row in others)]),
         "may_change": page.has_change_permission(request),
         "may_add": page.has_add_permission(request),
         "counted": PENDING_AT_MOST,
@@ -67,11 +65,10 @@ def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRo
     )
 
 
-def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:
+def _line_of(request: HttpRequest, row: TenantRow) -> TenantLine:
     is_late = age_of(row.oldest_at) > row.target
     return TenantLine(
         row,
-        names.get(row.tenant_id, ""),
         _reason_of(row),
         is_late,
         settings_url(request, row.tenant_id, row.has_settings),

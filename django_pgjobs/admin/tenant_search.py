@@ -15,23 +15,18 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.translation import gettext as _
 
 from ..administration.access.tenants import is_own, tenants_of
-from ..conf import get_connection, get_settings
-from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
+from ..conf import get_settings
+from ..observability import tenant_names
+from ..observability.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
 from ..shards import shard_of_tenant
-from ..store.monitoring.lists import list_past_tenants
 from .common.base import BIGINT, LinkedAdmin
-from .common.keysets import EXAMINED_AT_MOST
 from .common.pagers import search_text
 from .common.shards import ask_available_shards, shard_down_message, with_shard
 from .common.tabs import tenant_url
-from .common.tenant_names import SEARCHED_AT_MOST, find_named, ids_of_model, names_of, tenant_in
 from .common.timeouts import with_timeout
 
 #: Tenants per page.
 _PAGE: Final = 100
-
-#: Tenants per statement on the history, where each costs an index lookup in every partition.
-_AT_ONCE: Final = 125
 
 
 def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
@@ -49,13 +44,13 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     urls = {one: with_shard(tenant_url(request, one), shard_of_tenant(one)) for one in found}
     if text and len(found) == 1 and after is None and end is None:
         return HttpResponseRedirect(urls[found[0]])
-    names = names_of(found)
     return page.render(
         request,
         "pgjobs/tenant_search.html",
         title=_("Search tenants") if text else _("All tenants"),
         text=text,
-        rows=[(tenant, names.get(tenant, ""), url) for tenant, url in urls.items()],
+        rows=list(urls.items()),
+        tenant_names=names_of(found),
         end=end,
         is_full=len(found) >= _PAGE,
         lacks_names=lacks_names,
@@ -76,27 +71,12 @@ def _known_tenants(request: HttpRequest, after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` of the user's tenants, from all shards."""
     if (own := tenants_of(request.user)) is not None:
         return set(own)
-    if (ids := ids_of_model(after, limit)) is not None:
+    if (ids := tenant_names.ids_of_model(after, limit)) is not None:
         return ids
-    answers, down = ask_available_shards(lambda: with_timeout(partial(_read_ids, after, limit)))
+    read = partial(tenant_names.read_known_ids, after, limit)
+    answers, down = ask_available_shards(lambda: with_timeout(read))
     for alias in down:
         messages.warning(request, shard_down_message(alias))
     if None in answers.values():
         messages.warning(request, _("The search timed out. Search by the tenant's id instead."))
     return {tenant for ids in answers.values() for tenant in ids or ()}
-
-
-def _read_ids(after: int, limit: int) -> set[int]:
-    # No index of the unfinished jobs starts with the tenant.
-    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
-    ids = set(newest[:EXAMINED_AT_MOST])
-    for model in (TenantConfig, CronSchedule, Quota):
-        rows = model.objects.filter(tenant_id__gt=after).exclude(tenant_id=0).order_by("tenant_id")
-        ids.update(rows.values_list("tenant_id", flat=True).distinct()[:limit])
-    for _start in range(0, limit, _AT_ONCE):
-        past = list_past_tenants(get_connection(), after=after, limit=_AT_ONCE)
-        ids.update(past)
-        if len(past) < _AT_ONCE:
-            break
-        after = past[-1]
-    return ids

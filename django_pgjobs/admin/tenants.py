@@ -11,8 +11,9 @@ from django.utils.translation import gettext_lazy
 
 from ..conf import get_connection, get_settings
 from ..models import TenantConfig
+from ..observability.tenant_names import tenant_in
 from ..store.shards.ids import list_held_tenants
-from .common.base import BIGINT, ConfigAdmin
+from .common.base import ConfigAdmin
 from .common.fields import IntegerField, count_field
 from .common.lists import ListPage
 from .lazy import views
@@ -49,12 +50,6 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
         fields: ClassVar[Any] = "__all__"
 
 
-class FindForm(forms.Form):
-    """The form that looks up a tenant's settings by id."""
-
-    tenant = IntegerField(min_value=BIGINT.start, max_value=BIGINT.stop - 1)
-
-
 @admin.register(TenantConfig)
 class TenantConfigAdmin(ConfigAdmin, ListPage):
     """Tenants that have jobs, and those with settings of their own."""
@@ -80,9 +75,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         """Show or search the tenants, or redirect to the settings of the one in ``?tenant=``."""
         if "q" in request.GET and request.method != "POST":
             return views.tenant_search.show_matches(self, request)
-        wanted = FindForm(request.GET)
-        if "tenant" in request.GET and wanted.is_valid():
-            tenant_id = wanted.cleaned_data["tenant"]
+        if (tenant_id := tenant_in(request.GET.get("tenant", "").strip())) is not None:
             has_settings = self.get_queryset(request).filter(pk=tenant_id).exists()
             return HttpResponseRedirect(
                 views.tenant_pages.settings_url(request, tenant_id, has_settings)

@@ -13,6 +13,7 @@ from ..conf import get_settings
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
+from ..parsing.tenants import Tenant, plain_tenant
 from ..states import FINAL, JobStatus
 from ..store.administer import (
     FoundJobs,
@@ -57,7 +58,7 @@ class UnfinishedFilter:
     Attributes:
         job: the job name.
         queue: the queue name.
-        tenant: the tenant id, or 0 for jobs without a tenant.
+        tenant: an id, a UUID or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         status: a stored status value, such as ``pending``.
         since: enqueued at or after this aware datetime.
@@ -70,7 +71,7 @@ class UnfinishedFilter:
 
     job: str | None = None
     queue: str | None = None
-    tenant: int | None = None
+    tenant: Tenant | None = None
     batch: int | None = None
     status: str | None = None
     since: datetime | None = None
@@ -107,7 +108,7 @@ class UnsuccessfulFilter:
         status: ``dead`` or ``cancelled``.
         job: the job name.
         queue: the queue name.
-        tenant: the tenant id, or 0 for jobs without a tenant.
+        tenant: an id, a UUID or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         fingerprint: the fingerprint of the job's last error.
         since: finished at or after this aware datetime.
@@ -121,7 +122,7 @@ class UnsuccessfulFilter:
     status: str = JobStatus.DEAD.value
     job: str | None = None
     queue: str | None = None
-    tenant: int | None = None
+    tenant: Tenant | None = None
     batch: int | None = None
     fingerprint: str | None = None
     since: datetime | None = None
@@ -199,7 +200,7 @@ def parameters_of(
         status=wanted.status and JobStatus(wanted.status).value,
         job_name=wanted.job,
         queue=wanted.queue,
-        tenants=_tenants(wanted.tenant, tenants),
+        tenants=_tenants(plain_tenant(wanted.tenant), tenants),
         batch_id=wanted.batch,
         since=wanted.since,
         until=wanted.until,
@@ -217,6 +218,7 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
+    object.__setattr__(wanted, "tenant", plain_tenant(wanted.tenant))
     for name in ("tenant", "batch"):
         number = getattr(wanted, name)
         if number is not None and (type(number) is not int or number not in _BIGINT):

@@ -8,6 +8,7 @@ from contextvars import ContextVar
 from functools import cache
 from itertools import combinations
 from typing import Any, Final
+from uuid import UUID
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -18,6 +19,7 @@ from django.utils.module_loading import import_string
 
 from ..parsing import ParseError, parse_integer, parse_list, short_repr
 from ..parsing.suggestions import suggest
+from ..parsing.tenants import parse_tenant
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
 from .values import PgJobsSettings
 
@@ -157,8 +159,10 @@ def _read_texts(shard: Mapping[str, Any]) -> dict[str, Any]:
     values = {key: one for key, one in values.items() if one != ""}
     if isinstance(values.get("NUMBER"), str):
         values["NUMBER"] = parse_integer(values["NUMBER"])
-    for key, read in (("TENANTS", parse_integer), ("QUEUES", str)):
+    for key, read in (("TENANTS", parse_tenant), ("QUEUES", str)):
         items = values.get(key) or ()
+        if isinstance(items, list | tuple | set) and any(isinstance(one, UUID) for one in items):
+            items = [*map(str, items)]
         if isinstance(items, str | list | tuple) and all(isinstance(one, str) for one in items):
             values[key] = [read(one) for one in parse_list(items, spaces=True)]
     return values

@@ -218,7 +218,7 @@ class PgJobsSettings:
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,
     #: ``GIT_COMMIT``, ``SOURCE_VERSION``, ``HEROKU_BUILD_COMMIT`` and ``RENDER_GIT_COMMIT``.
     release: str = ""
-    #: Dotted path of a function that returns the tenant ids a user may see, or None for all.
+    #: Dotted path of a function that returns the tenants a user may see, or None for all.
     operator_tenants: str | None = None
     #: Dotted path of your tenant model, or of a function that takes a list of tenant ids and
     #: returns their names by id. The admin shows the names and searches them.

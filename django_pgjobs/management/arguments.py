@@ -12,6 +12,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
+from ..observability.tenant_names import find_tenant
 from ..parsing import (
     ParseError,
     parse_datetime,
@@ -20,6 +21,7 @@ from ..parsing import (
     parse_integer,
     parse_size,
 )
+from ..parsing.tenants import plain_tenant
 from .options import Ids, Many
 
 
@@ -38,7 +40,7 @@ def add_job_filter_options(parser: ArgumentParser) -> None:
     add_job_option(parser, "Only jobs with these names.")
     parser.add_argument("--queue", action=Many, help="Only jobs in these queues.")
     parser.add_argument(
-        "--tenant", action=Many, type=tenant, help="Only jobs of these tenants; 0 means no tenant."
+        "--tenant", action=Many, type=tenant, help="Tenant ids (0 for none), UUIDs or names."
     )
 
 
@@ -79,14 +81,12 @@ def _keeping_message(requirement: str = "") -> Iterator[None]:
         raise ArgumentTypeError(f"{error} {requirement}".rstrip()) from None
 
 
-def tenant(text: str) -> int:
-    """Parse a tenant id, which is a bigint."""
-    if re.fullmatch(r"0\d\d", text):
+def tenant(given: object) -> int:
+    """Parse a tenant's id, UUID or name. ``call_command`` may also pass a model instance."""
+    if re.fullmatch(r"0\d\d", text := str(plain_tenant(given))):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
-    number = integer(text.removeprefix("#"))
-    if not -(2**63) <= number < 2**63:
-        raise ArgumentTypeError(f"{text} is too large")
-    return number
+    with _keeping_message():
+        return find_tenant(text)
 
 
 def integer(text: str) -> int:

@@ -12,6 +12,7 @@ from django.db.models.expressions import RawSQL
 from django.utils.translation import gettext_lazy as _
 
 from ..fields import ComputedField, InstantField, JobStatusField
+from ..parsing.tenants import Tenant, plain_tenant
 from ..states import WAITING, JobStatus, Outcome
 from .manager import AliasManager
 
@@ -45,9 +46,9 @@ class JobQuerySet(models.QuerySet[Any]):
         """Return the jobs with the given name."""
         return self.filter(job_name=job_name)
 
-    def of_tenant(self, tenant_id: int) -> Self:
+    def of_tenant(self, tenant_id: Tenant) -> Self:
         """Return the jobs of one tenant."""
-        return self.filter(tenant_id=tenant_id)
+        return self.filter(tenant_id=plain_tenant(tenant_id))
 
     def history_of(self, job_id: int) -> JobHistory | None:
         """Return a job and all its attempts, or None if neither the job nor an attempt exists.

@@ -268,7 +268,7 @@ def _samples_of_queue(queue: QueueState) -> Iterator[Sample]:
     yield "pgjobs_queue_running_jobs", name, queue.running
     yield "pgjobs_queue_oldest_pending_seconds", name, age.total_seconds()
     yield "pgjobs_queue_target_seconds", name, queue.target.total_seconds()
-    yield "pgjobs_queue_tenants", name, queue.tenants
+    yield "pgjobs_queue_tenants", name, len(queue.tenants)
     yield "pgjobs_queue_workers", name, queue.workers
     yield "pgjobs_queue_slots", name, queue.slots
     yield "pgjobs_queue_paused", name, queue.is_paused

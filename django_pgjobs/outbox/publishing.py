@@ -10,6 +10,7 @@ from django.utils import timezone
 from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
 from ..parsing import from_numpy
+from ..parsing.tenants import Tenant
 from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.handles.enqueued import EnqueuedJob
@@ -27,7 +28,7 @@ def publish(
     to: str,
     key: str | None = None,
     address: str | None = None,
-    tenant: int | None = None,
+    tenant: Tenant | None = None,
 ) -> EnqueuedJob:
     """Publish an event if and when the current transaction on its job's database commits.
 
@@ -63,7 +64,7 @@ def new_event(
     to: str,
     key: str | None = None,
     address: str | None = None,
-    tenant: int | None = None,
+    tenant: Tenant | None = None,
 ) -> PreparedJob:
     """Prepare an event without writing it, to publish many at once with ``enqueue_many``.
 

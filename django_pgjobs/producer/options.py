@@ -27,6 +27,7 @@ from ..parsing import (
     short_repr,
 )
 from ..parsing.suggestions import SYNONYMS, suggest
+from ..parsing.tenants import Tenant, plain_tenant
 from ..store.gates.dependencies import Dependency
 from .handles.enqueued import Batch, EnqueuedJob
 
@@ -69,7 +70,7 @@ class EnqueueValues(TypedDict, total=False):
     max_attempts: int | None
     delay: Duration | None
     at: datetime | str | None
-    tenant: int | None
+    tenant: Tenant | None
     idempotency_key: str | None
     replace: bool
     if_started: IfStarted | None
@@ -95,8 +96,8 @@ class EnqueueOptions:
         delay: start no earlier than this long from now, by the database server's clock: a
             timedelta, a number of seconds, or text such as ``"5 min"``.
         at: start no earlier than this time. A naive datetime is in the default time zone.
-        tenant: the tenant whose share of the workers it uses, or 0 for none. Defaults to the
-            result of ``PGJOBS["CURRENT_TENANT"]``.
+        tenant: the tenant whose share of the workers it uses: an id (0 for none), a UUID or a
+            model instance. Defaults to the result of ``PGJOBS["CURRENT_TENANT"]``.
         idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
         replace: if the job with the same key has not started, it gets these arguments. With
@@ -144,6 +145,8 @@ class EnqueueOptions:
             value = getattr(self, name)
             if value is not None and not isinstance(value, timedelta | datetime):
                 object.__setattr__(self, name, _read_time(name, value))
+        if self.tenant is not None and type(self.tenant) is not int:
+            object.__setattr__(self, "tenant", plain_tenant(self.tenant))
         if isinstance(self.delay, timedelta):
             # A negative delay was computed from a time that has passed.
             object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
@@ -189,7 +192,8 @@ def current_tenant(path: str | None) -> int:
     """
     if path is None:
         return 0
-    tenant: int | None = plain(find_function("CURRENT_TENANT", path)())
+    found = find_function("CURRENT_TENANT", path)()
+    tenant: int | None = found if type(found) is int else plain_tenant(found)
     for problem in _tenant_problems(tenant):
         raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
     return tenant or 0
@@ -330,8 +334,8 @@ def _tenant_problems(tenant: object) -> list[str]:
     if tenant is None or (type(tenant) is int and tenant in _BIGINT):
         return []
     return [
-        f"tenant must be a whole number of at most 63 bits, not {short_repr(tenant)}. "
-        "Use tenant_number() to convert a string or a UUID."
+        "tenant must be a whole number of at most 63 bits, a UUID or a saved model instance, not "
+        f"{short_repr(tenant)}. Use tenant_number() to convert a string."
     ]
 
 

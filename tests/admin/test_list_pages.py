@@ -94,7 +94,7 @@ def test_the_tenant_that_waits_longest_comes_first_with_the_reason(operator):
     assert lines[2].reason == ""
     assert [line.is_late for line in lines] == [True, False, False]
     assert (lines[1].row.share, round(lines[1].row.due_share, 2)) == (1.0, 0.5)
-    assert [tenant.pk for tenant, _name in page.context["others"]] == [77]
+    assert [tenant.pk for tenant in page.context["others"]] == [77]
     assert f"43 min {lines[0].reason}" in words_of(page)
 
 
@@ -320,8 +320,8 @@ def test_the_page_renders_when_looking_up_tenant_names_fails(admin_client, setti
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.names_of"}
     factories.pending_job(tenant_id=9)
 
-    (line,) = admin_client.get(url("tenantconfig")).context["tenants"]
+    page = admin_client.get(url("tenantconfig")).context
 
-    assert (line.row.tenant_id, line.name) == (9, "")
+    assert ([line.row.tenant_id for line in page["tenants"]], page["tenant_names"]) == ([9], {})
     assert "TENANT_NAMES" in caplog.text
     assert not TenantConfig.objects.exists()

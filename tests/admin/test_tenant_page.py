@@ -11,6 +11,7 @@ from django_pgjobs.admin.common import timeouts
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import Quota
+from django_pgjobs.observability import tenant_names
 from tests import factories
 from tests.night import ADMIN
 
@@ -135,7 +136,7 @@ def test_a_search_ignores_accents_and_the_shape_of_quotes(viewer):
 def test_a_search_among_many_tenants_can_be_continued(viewer, settings, monkeypatch):
     settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.group_names"}
     monkeypatch.setattr(tenant_search, "SEARCHED_AT_MOST", 2)
-    monkeypatch.setattr(tenant_search, "_AT_ONCE", 1)
+    monkeypatch.setattr(tenant_names, "_AT_ONCE", 1)
     for tenant in (1, 7, 70):
         factories.completed_job(tenant_id=tenant)
 

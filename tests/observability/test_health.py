@@ -202,7 +202,7 @@ def test_the_oldest_job_is_found_wherever_it_is(running):
     (queue,) = read_health(running, get_settings()).queues
 
     assert timedelta(minutes=3) <= queue.oldest_pending_age < timedelta(minutes=4)
-    assert queue.tenants == 49
+    assert len(queue.tenants) == 49
 
 
 def test_a_queue_may_be_paused_for_a_while(running):

@@ -7,8 +7,12 @@ from __future__ import annotations
 
 from datetime import timedelta
 from typing import Any, assert_type
+from uuid import UUID
+
+from django.contrib.auth.models import Group
 
 from django_pgjobs import ChunkedJob, EnqueuedJob, JobContext, enqueue, job
+from django_pgjobs.operations import UnfinishedFilter
 
 
 @job
@@ -49,6 +53,12 @@ def takes_anything(value: Any, note: str = "") -> None:
 @job(chunk=100)
 def index_orders(jobs: list[ChunkedJob]) -> int:
     return len(jobs)
+
+
+def tenants(key: UUID, customer: Group) -> None:
+    send_receipt.using(tenant=key).enqueue(order_id=1)
+    enqueue("shop.mail", tenant=customer)
+    UnfinishedFilter(tenant=customer)
 
 
 def what_fits() -> None:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from django import forms
 
+from ...observability.tenant_names import find_tenant
 from ...parsing import ParseError, parse_duration, parse_integer
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
@@ -23,6 +24,18 @@ class IntegerField(forms.IntegerField):
             except ParseError as error:
                 raise forms.ValidationError(error.translated, code="invalid") from None
         return number
+
+
+class TenantField(forms.CharField):
+    """A tenant's id or UUID, or the name of one that is ``among`` those given. None is all."""
+
+    among: frozenset[int] | None = frozenset()
+
+    def clean(self, value: Any) -> int | None:
+        try:
+            return find_tenant(text, self.among) if (text := super().clean(value)) else None
+        except ParseError as error:
+            raise forms.ValidationError(error.translated, code="invalid") from None
 
 
 class ShortDurationField(forms.DurationField):

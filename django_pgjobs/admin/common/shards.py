@@ -21,6 +21,7 @@ from django.utils.translation import gettext as _
 from ...administration.access.tenants import tenants_of
 from ...conf import first_shard, get_settings, get_shards
 from ...exceptions import ShardUnavailable
+from ...observability.tenant_names import tenant_in
 from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
 from .links import admin_url, id_in, url_of_overview
@@ -59,7 +60,7 @@ def shard_of_page(request: HttpRequest) -> str:
         raise Http404(f"There is no shard {alias!r}.")
     if (
         alias is None
-        and (tenant := id_in(request.GET.get("tenant", "")))
+        and (tenant := tenant_in(request.GET.get("tenant", "")))
         and _is_tenant_page(request)
     ):
         return shard_of_tenant(tenant)

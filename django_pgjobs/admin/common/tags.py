@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import Any, Final
 
 import django
@@ -10,6 +11,7 @@ from django import template
 from ...administration.access.actors import shown
 from ...observability.durations import duration
 from ...observability.jobs.holds import reason_of
+from ...observability.tenant_names import label_of, names_of
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
@@ -32,12 +34,19 @@ register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", sentence_of)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
+register.filter("tenant_label", label_of)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
 register.filter("why", reason_of)
 register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 
 _OVERVIEW: Final = "pgjobs_overview"
+
+
+@register.simple_tag
+def pgjobs_tenant_names(rows: Any, attribute: str) -> dict[int, str]:
+    """Return the names of the tenants of all rows, for the ``tenant_label`` filter."""
+    return names_of(map(attrgetter(attribute), rows or ()))
 
 
 @register.filter

@@ -20,7 +20,7 @@ from ...exceptions import OperationError
 from ...observability.durations import local_time
 from ...parsing import ParseError, parse_datetime
 from ..common.base import BIGINT, is_storable, reason_field
-from ..common.fields import IntegerField
+from ..common.fields import IntegerField, TenantField
 from ..common.links import id_in
 from ..common.shards import PARAMETER
 from ..jobs.filters import StatusField
@@ -55,7 +55,7 @@ class FilterForm(forms.Form):
 
     job = forms.CharField(required=False, max_length=255, strip=False)
     queue = forms.CharField(required=False, max_length=63, strip=False)
-    tenant = IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
+    tenant = TenantField(required=False)
     batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = StatusField()
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)

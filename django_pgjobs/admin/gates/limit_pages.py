@@ -18,13 +18,13 @@ from ...conf import get_connection
 from ...definitions.gates.keys import shared_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
+from ...observability.tenant_names import label_of, names_of, tenant_in
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
 from ..common.pagers import Paged, Pager, search_text
-from ..common.tenant_names import tenant_in
 from ..common.timeouts import with_timeout
 from ..jobs.tables import visible_jobs
 
@@ -154,11 +154,11 @@ def _read_groups(
     blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
-    rows = []
-    for gate, count in groups:
-        tenant, _slash, key = gate.removeprefix(GROUP).partition("/")
-        rows.append((gate, tenant, key, count))
-    return groups.with_rows(rows)
+    parts = {gate: gate.removeprefix(GROUP).partition("/") for gate, _count in groups}
+    names = names_of(int(part[0]) for part in parts.values())
+    return groups.with_rows(
+        (gate, label_of(int(parts[gate][0]), names), parts[gate][2], jobs) for gate, jobs in groups
+    )
 
 
 def _chart(hour: BreakerHour | None) -> Sparkline | None:

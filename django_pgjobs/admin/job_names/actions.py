@@ -22,8 +22,8 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
 from ...shards import on_shard
-from ..common.base import BIGINT, LinkedAdmin, reason_field
-from ..common.fields import IntegerField
+from ..common.base import LinkedAdmin, reason_field
+from ..common.fields import TenantField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.clone_form import ArgumentsForm
@@ -54,12 +54,7 @@ class PauseJobForm(forms.Form):
 class EnqueueForm(forms.Form):
     """Asks for the options of a new job."""
 
-    tenant = IntegerField(
-        label=gettext_lazy("Tenant"),
-        required=False,
-        min_value=BIGINT.start,
-        max_value=BIGINT.stop - 1,
-    )
+    tenant = TenantField(label=gettext_lazy("Tenant"), required=False)
     queue = forms.CharField(label=gettext_lazy("Queue"), required=False)
     at = FutureTimeField(
         label=gettext_lazy("Earliest start"),

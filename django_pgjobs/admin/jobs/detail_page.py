@@ -32,6 +32,7 @@ from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
+from ...observability.tenant_names import names_of
 from ...producer.handles.output import Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
@@ -40,7 +41,6 @@ from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
 from ..common.markup import short_class
 from ..common.pagers import Pager
-from ..common.tenant_names import names_of
 from ..common.timeouts import with_timeout
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
@@ -173,7 +173,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         crumb=str(job.pk),
         parents=[(TITLES[state], _list_of(request, job, status=state.value))],
         job=job,
-        tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
+        tenant_names=names_of([job.tenant_id]),
         headline=headline_of_wait(job, wait)
         if wait
         else headline_of(job, attempts, usual, reasons, shows_payloads=shows),

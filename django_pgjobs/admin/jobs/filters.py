@@ -20,8 +20,7 @@ from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob, JobWorker, QueueConfig
 from ...states import JobStatus
-from ..common.base import BIGINT
-from ..common.fields import IntegerField
+from ..common.fields import TenantField
 from .lists import BY_STATUS, State, Suspension
 from .search import Search, SearchError, parse, read_status
 
@@ -149,14 +148,10 @@ class JobFilterForm(forms.Form):
     status = StatusField()
     queue = NameField(required=False, label=_("Queue"))
     job = NameField(required=False, label=_("Job"))
-    tenant = IntegerField(
+    tenant = TenantField(
         required=False,
         label=_("Tenant"),
-        min_value=BIGINT.start,
-        max_value=BIGINT.stop - 1,
-        widget=forms.TextInput(
-            attrs={"placeholder": _("Any tenant"), "size": 9, "inputmode": "numeric"}
-        ),
+        widget=forms.TextInput(attrs={"placeholder": _("Any tenant"), "size": 9}),
     )
     since = forms.ChoiceField(
         required=False,
@@ -164,10 +159,11 @@ class JobFilterForm(forms.Form):
         choices=[("", _("Any time")), *((name, title) for name, (_t, title) in PERIODS.items())],
     )
 
-    def __init__(self, data: Any, *, shows_payloads: bool) -> None:
+    def __init__(self, data: Any, *, shows_payloads: bool, user: User) -> None:
         super().__init__(data)
         self.shows_payloads = shows_payloads
         fields: dict[str, Any] = self.fields
+        fields["tenant"].among = self._tenants = tenants_of(user)
         fields["job"].offer(_("Any job"), sorted(registry.names), data.get("job"))
         for bound in self:
             bound.field.widget.attrs.setdefault("aria-label", bound.label)
@@ -179,7 +175,7 @@ class JobFilterForm(forms.Form):
 
     def clean_q(self) -> Search:
         try:
-            search = parse(self.cleaned_data["q"])
+            search = parse(self.cleaned_data["q"], self._tenants)
         except SearchError as error:
             raise forms.ValidationError(str(error)) from None
         if self.shows_payloads or not search.is_private:

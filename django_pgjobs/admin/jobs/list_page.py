@@ -19,12 +19,12 @@ from django.utils.translation import gettext_lazy, ngettext
 from ...administration.access.tenants import tenants_of
 from ...models.steps import JobStep
 from ...observability.jobs.steps import find_waits
+from ...observability.tenant_names import names_of
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
 from ..common.links import admin_url, is_on_site
 from ..common.tenancy import shows_tenants
-from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from ..confirmations.bulk import (
     CANCEL,
@@ -98,7 +98,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     if not jobs:
         raise PermissionDenied
     shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
-    form = JobFilterForm(request.GET, shows_payloads=shows)
+    form = JobFilterForm(request.GET, shows_payloads=shows, user=request.user)
     problem = _problem_of(form)
     status = None if problem else form.state
     wanted = None if problem else form.wanted
@@ -281,13 +281,11 @@ def _title(form: JobFilterForm, status: State | None, found: Page | None) -> str
 def rows_of(
     request: HttpRequest, jobs: list[Any], columns: tuple[Column, ...], facts: Facts | None
 ) -> list[tuple[Any, ...]]:
-    """Return each job with its tenant's name, its URL, its arguments and its cells."""
+    """Return each job with its URL, its arguments and its cells."""
     shows = may_see_payloads(request)
-    names = names_of(job.tenant_id for job in jobs)
     return [
         (
             job,
-            names.get(job.tenant_id, ""),
             admin_url(request, job._meta.model_name, "change", job.pk),
             preview_of(job) if shows else "",
             [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
@@ -303,6 +301,7 @@ def _context_of(
     return {
         "columns": COLUMNS[status],
         "rows": rows_of(request, found.jobs, COLUMNS[status], facts),
+        "tenant_names": names_of(job.tenant_id for job in found.jobs),
         "next": _query(request, after=found.next) if found.next else None,
         "is_cut": found.is_cut,
         "first": _query(request) if "after" in request.GET else None,

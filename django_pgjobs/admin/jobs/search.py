@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -14,6 +14,7 @@ from django.db import models
 from django.db.models import Q
 from django.utils.translation import gettext as _
 
+from ...observability.tenant_names import find_tenant
 from ...parsing import ParseError, parse_datetime, parse_id
 from ...states import JobStatus
 from ..common.base import BIGINT, is_storable
@@ -150,8 +151,8 @@ class Search:
         return [*columns, *map(str, self.terms)]
 
 
-def parse(text: str) -> Search:
-    """Parse a search such as ``queue:email order_id=88412``. See docs/operate/admin.md.
+def parse(text: str, tenants: Collection[int] | None = ()) -> Search:
+    """Parse a search such as ``queue:email order_id=88412``. Only ``tenants`` are found by name.
 
     Raises:
         SearchError: The text is invalid.
@@ -162,7 +163,7 @@ def parse(text: str) -> Search:
     if ids := _read_ids(text):
         return Search({IDS: ids})
     if page := _PAGE.search(text):
-        return _read_url(page, text)
+        return _read_url(page, text, tenants)
     if logged := _LOG_LINE.findall(text):
         return Search({IDS: _ids_of(logged)})
     if task := _CELERY_LOG_LINE.search(text):
@@ -170,7 +171,7 @@ def parse(text: str) -> Search:
     mentioned = _ids_of([first or second for first, second in _MENTION.findall(text)])
     if error := _read_error(typed.strip()):
         return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
-    return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned)
+    return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned, tenants)
 
 
 def read_id(text: str) -> int:
@@ -210,14 +211,14 @@ def _read_ids(text: str) -> tuple[int, ...]:
     return _ids_of([re.sub(r"\D", "", numbers), *(listed if is_ambiguous else [])])
 
 
-def _read_url(page: re.Match[str], text: str) -> Search:
+def _read_url(page: re.Match[str], text: str, tenants: Collection[int] | None) -> Search:
     """Return the search for the job, batch or list that an admin URL shows."""
     if page[2]:
         column = "batch_id" if page[1] == "jobbatch" else IDS
         return Search({column: _value_of(column, page[2])})
     query = parse_qs(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query)
     filters = [f'{name}:"{value}"' for name in WORDS for value in query.get(name, ())]
-    return _read_terms(" ".join([*filters, *query.get("q", ())]).replace("\x00", ""), ())
+    return _read_terms(" ".join([*filters, *query.get("q", ())]).replace("\x00", ""), (), tenants)
 
 
 def _read_error(text: str) -> Error | None:
@@ -249,6 +250,7 @@ def _word_of(name: str) -> str:
 class _Reading:
     """The parts of a search text that have been read so far."""
 
+    tenants: Collection[int] | None
     columns: dict[str, Any] = field(default_factory=dict)
     terms: list[Term] = field(default_factory=list)
     prefixed: list[Term] = field(default_factory=list)
@@ -281,7 +283,7 @@ class _Reading:
     def _add_prefixed(self, word: str, value: str) -> None:
         self.is_private |= word in {"tag", "key"}
         if word in WORDS:
-            wanted = _value_of(WORDS[word], value)
+            wanted = _value_of(WORDS[word], value, self.tenants)
             if self.columns.setdefault(WORDS[word], wanted) != wanted:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
@@ -302,8 +304,8 @@ class _Reading:
         self.terms += [Argument(name, one, column) for one in values]
 
 
-def _read_terms(text: str, mentioned: tuple[int, ...]) -> Search:
-    reading, position = _Reading(), 0
+def _read_terms(text: str, mentioned: tuple[int, ...], tenants: Collection[int] | None) -> Search:
+    reading, position = _Reading(tenants), 0
     while term := _TERM.match(text, position):
         reading.add(term)
         position = term.end()
@@ -335,12 +337,17 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
     return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
 
 
-def _value_of(column: str, text: str) -> Any:
+def _value_of(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
+    if column == "tenant_id":
+        try:
+            return find_tenant(text, tenants)
+        except ParseError as error:
+            raise SearchError(error.translated) from None
     if column == "status":
         return read_status(text)
     if column == IDS and (ids := _read_ids(text)):
         return ids
-    if column not in {IDS, "tenant_id", "batch_id"}:
+    if column not in {IDS, "batch_id"}:
         return text
     if column != IDS and re.fullmatch(r"#?-?[0-9]{1,19}", text):
         number = int(text.lstrip("#"))

@@ -16,11 +16,11 @@ from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
 from ...observability.jobs.steps import find_wait
+from ...observability.tenant_names import tenant_in
 from ...parsing.suggestions import nearest
 from ...states import JobStatus
 from ..common.shards import with_shard
 from ..common.tabs import tenants_url
-from ..common.tenant_names import tenant_in
 from .filters import PERIODS, JobFilter, JobFilterForm, known_queues
 from .lists import Suspension
 from .search import IDS, Search

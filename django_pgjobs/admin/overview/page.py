@@ -38,7 +38,6 @@ from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
-from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
@@ -63,14 +62,12 @@ class NextSchedule:
         job: Its latest job, or None if there is none or it has been deleted.
         took: The duration of that job's last attempt, or None if the job is unfinished.
         error: The job's error class, or empty.
-        tenant_name: The project's name for the schedule's tenant, or empty.
     """
 
     schedule: CronSchedule
     job: ActiveJob | CompletedJob | None = None
     took: timedelta | None = None
     error: str = ""
-    tenant_name: str = ""
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
@@ -211,7 +208,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "may_pause": may(user, PAUSE_QUEUE),
         "errors": read_recent_errors(request) if sees["errors"] else None,
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,
-        "schedules": _read_named_schedules(user) if sees["schedules"] else None,
+        "schedules": with_timeout(lambda: read_next_schedules(user)) if sees["schedules"] else [],
     }
 
 
@@ -246,14 +243,6 @@ def _summary(figures: QueueFigures) -> str:
         completed,
     )
     return text % {"count": grouped(completed)}
-
-
-def _read_named_schedules(user: Actor) -> list[NextSchedule] | None:
-    rows = with_timeout(lambda: read_next_schedules(user))
-    names = names_of(row.schedule.tenant_id for row in rows or ())
-    return rows and [
-        replace(row, tenant_name=names.get(row.schedule.tenant_id, "")) for row in rows
-    ]
 
 
 def read_next_schedules(user: Actor) -> list[NextSchedule]:

@@ -21,6 +21,7 @@ from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.status.health import read_queue_states
+from ...observability.tenant_names import names_of
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ...store.monitoring.statistics import QueueHistory
 from ..common.charts import Sparkline, sparkline
@@ -113,7 +114,7 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         for section, (model, read) in sections.items()
         if may(request.user, f"django_pgjobs.view_{model}")
     }
-    now = timezone.now()
+    now, found = timezone.now(), {section: with_timeout(read) for section, read in seen.items()}
     return {
         "row": row,
         "since": now - timedelta(hours=1),
@@ -122,7 +123,8 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         "busiest": max(*row.hour.completed, *failures_of(row.hour)) if row and row.hour else 0,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": seen.keys(),
-        **{section: with_timeout(read) for section, read in seen.items()},
+        "tenant_names": names_of(t for one in found.get("pending") or () for t, _n in one.tenants),
+        **found,
     }
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import groupby
 from operator import attrgetter
@@ -25,11 +25,11 @@ from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
 from ...observability.durations import local_time
+from ...observability.tenant_names import SEARCHED_AT_MOST, find_named, tenant_in
 from ...states import JobStatus
 from ...store.monitoring.lists import RunRow, list_runs
 from ..common.charts import HEIGHT
 from ..common.pagers import Paged, Pager, search_text
-from ..common.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from .descriptions import describe_cron
@@ -89,7 +89,6 @@ class ScheduleLine:
     chart: RunChart | None
     pause: AuditEntry | None
     warnings: list[str]
-    tenant_name: str = ""
 
 
 def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict[str, Any]:
@@ -99,11 +98,6 @@ def read_list(request: HttpRequest, rows: models.QuerySet[CronSchedule]) -> dict
     if text := search_text(request):
         rows = rows.filter(_matching(rows, text))
     lines = with_timeout(lambda: read_schedules(rows, Pager(request, SHOWN)))
-    if lines:
-        names = names_of(line.schedule.tenant_id for line in lines)
-        lines = lines.with_rows(
-            replace(line, tenant_name=names.get(line.schedule.tenant_id, "")) for line in lines
-        )
     return {"schedules": lines, "text": text}
 
 

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from django.db import models
 
 from ...conf import find_function, get_settings
+from ...parsing.tenants import plain_tenant
 from .system_actors import SystemActor
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ def tenants_of(actor: Actor) -> frozenset[int] | None:
         return None
     if not hasattr(actor, _CACHE):
         found = find_function("OPERATOR_TENANTS", path)(actor)
-        setattr(actor, _CACHE, None if found is None else frozenset(found))
+        setattr(actor, _CACHE, None if found is None else frozenset(map(plain_tenant, found)))
     tenants: frozenset[int] | None = getattr(actor, _CACHE)
     return tenants
 

@@ -9,6 +9,7 @@ from django.db import transaction
 from django.utils import translation
 
 from ...exceptions import EnqueueError, OperationError
+from ...parsing.tenants import plain_tenant
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import enqueue
 from ...producer.options import EnqueueOptions
@@ -43,7 +44,7 @@ def enqueue_job(
     require(actor, ENQUEUE_JOB)
     check_reason(reason)
     definition = load_job(name)
-    if not is_own(actor, tenant):
+    if not is_own(actor, tenant := plain_tenant(tenant)):
         raise OperationError(f"You don't have access to tenant {tenant}.")
     try:
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue

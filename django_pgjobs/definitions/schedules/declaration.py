@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
+from ...parsing.tenants import plain_tenant
 from ...policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
@@ -35,7 +36,7 @@ class ScheduleOptions:
         start_at: the first run of ``every``. A naive datetime is in ``timezone``. Without it, runs
             are counted from January 1, 1970, at 00:00 UTC.
         timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
-        tenant: the tenant of its jobs, or 0 for none.
+        tenant: the tenant of its jobs, as in ``using``, or 0 for none.
         queue: overrides the job's queue.
         priority: overrides the job's priority.
         max_attempts: overrides the job's ``max_attempts``.
@@ -66,6 +67,7 @@ class ScheduleOptions:
 
     def __post_init__(self) -> None:
         make_plain(self)
+        object.__setattr__(self, "tenant", plain_tenant(self.tenant))
         for problem in convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problem)
         if isinstance(start := cast(object, self.start_at), str):
@@ -200,7 +202,7 @@ def _problems(options: ScheduleOptions) -> list[str]:
     problems = policy_problems(options.catch_up, options.overlap)
     problems += override_problems(options.queue, options.priority, options.max_attempts)
     if type(options.tenant) is not int or options.tenant not in _BIGINT:
-        problems.append(f"tenant must be an integer of at most 63 bits, not {options.tenant!r}.")
+        problems.append(f"tenant must be an id, a UUID or a saved model, not {options.tenant!r}.")
     limit = options.catch_up_limit
     if type(limit) is not int or not 1 <= limit <= MOST_CAUGHT_UP:
         problems.append(f"catch_up_limit must be from 1 to {MOST_CAUGHT_UP}, not {limit!r}.")

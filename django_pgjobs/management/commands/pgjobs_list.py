@@ -15,6 +15,7 @@ from ...celery.messages import TASK_ID
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
+from ...observability.tenant_names import label_of, names_of
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
@@ -61,17 +62,18 @@ class Command(ShardCommand):
             self.stdout.write(as_json([facts_of(job) | {"error": errors[job.pk]} for job in jobs]))
             return
         titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
-        write_table(self.stdout, titles, (_row_of(job, errors[job.pk]) for job in jobs))
+        names = names_of(job.tenant_id for job in jobs)
+        write_table(self.stdout, titles, (_row_of(job, errors[job.pk], names) for job in jobs))
 
 
-def _row_of(job: ActiveJob | CompletedJob, error: str | None) -> tuple[object, ...]:
+def _row_of(job: ActiveJob | CompletedJob, error: str | None, names: dict[int, str]) -> Any:
     event, time = time_of(job)
     return (
         job.pk,
         shown_status(job.status),
         f"{event:8} {local_time(time):%Y-%m-%d %H:%M:%S}",
         job.queue_name,
-        job.tenant_id or None,
+        label_of(job.tenant_id, names) if job.tenant_id else None,
         job.job_name,
         error and Truncator(" ".join(error.split())).chars(_ERROR_WIDTH),
     )

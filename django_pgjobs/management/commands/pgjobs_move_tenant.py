@@ -31,7 +31,7 @@ class Command(PrintingCommand):
     help = "Move a tenant's jobs and schedules to the shard that its new jobs are routed to."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("tenant", type=tenant, help="The tenant id.")
+        parser.add_argument("tenant", type=tenant, help="The tenant's id, UUID or name.")
         parser.add_argument("--from", required=True, metavar="ALIAS", help="The old shard.")
         parser.add_argument("--to", required=True, metavar="ALIAS", help="The new shard.")
         only = parser.add_mutually_exclusive_group()

@@ -32,6 +32,7 @@ from ...store.monitoring.server import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
+from ..tenant_names import label_of
 from .holds import count_jobs, explain_breaker, span
 
 #: How many job names are listed for busy workers.
@@ -233,13 +234,14 @@ def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         # Do not suggest raising the cap: the jobs would run while their data is being moved.
         text = _("Tenant %(tenant)s is on hold for a move between shards.")
         then = _("Finish the move with manage.py pgjobs_move_tenant.")
-        yield f"{text % {'tenant': job.tenant_id}} {then}"
+        yield f"{text % {'tenant': label_of(job.tenant_id)}} {then}"
     elif cap.running >= cap.cap:
         text = _(
-            "Tenant %(tenant)d is at its concurrency cap of %(jobs)s, with %(running)d running. "
+            "Tenant %(tenant)s is at its concurrency cap of %(jobs)s, with %(running)d running. "
             "You can raise the cap in the admin, under Tenants."
         )
-        yield text % {"tenant": job.tenant_id, "jobs": count_jobs(cap.cap), "running": cap.running}
+        tenant = label_of(job.tenant_id)
+        yield text % {"tenant": tenant, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
 def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
@@ -247,15 +249,15 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     if not snapshot.ahead:
         return
     if job.held_by and job.tenant_id:
-        text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)d.")
+        text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)s.")
     elif job.held_by:
         text = _("Job #%(job)d is in line behind %(jobs)s.")
     elif job.tenant_id:
-        text = _("Job #%(job)d is behind %(jobs)s of tenant %(tenant)d in queue '%(queue)s'.")
+        text = _("Job #%(job)d is behind %(jobs)s of tenant %(tenant)s in queue '%(queue)s'.")
     else:
         text = _("Job #%(job)d is behind %(jobs)s in queue '%(queue)s'.")
-    jobs = count_jobs(snapshot.ahead)
-    text %= {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
+    jobs, tenant = count_jobs(snapshot.ahead), label_of(job.tenant_id)
+    text %= {"job": job.pk, "jobs": jobs, "tenant": tenant, "queue": job.queue_name}
     priority = _("Its priority is %(priority)d; a higher one moves it ahead.")
     yield text if job.held_by else f"{text} {priority % {'priority': job.priority}}"
 

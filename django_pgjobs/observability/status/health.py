@@ -72,7 +72,7 @@ from .lateness import (
     read_failures,
 )
 from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
-from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
+from .problems import COUNT_AT_MOST, Problem, key_of, name_tenants, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
     STRAYS_AT_MOST,
@@ -212,7 +212,7 @@ class Symptoms:
             slow_limits=self.slow_limits,
         ).problems()
         lost = problems_of_losses(self.losses, self.queues, {one.key for one in traced})
-        return [*with_stalls(traced, self.stalled), *lost]
+        return [*name_tenants([*with_stalls(traced, self.stalled), *lost])]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -346,7 +346,7 @@ def read_problems_of_tenants(
         if keeps_failing(one) and not is_muted(one.fingerprint, 0, muted)
     ]
     errors = fold([*map(dead_jobs_problem, dead), *failing])
-    return capped([*late, *stuck, *errors, *map(expired_jobs_problem, lost)])
+    return capped([*name_tenants([*late, *stuck, *errors, *map(expired_jobs_problem, lost)])])
 
 
 def read_queue_states(
@@ -419,7 +419,7 @@ def queue_as_dict(queue: QueueState) -> dict[str, Any]:
         "running": queue.running,
         "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
         "target_seconds": queue.target.total_seconds(),
-        "tenants": queue.tenants,
+        "tenants": len(queue.tenants),
         "workers": queue.workers,
         "slots": queue.slots,
     }

@@ -52,8 +52,7 @@ def problems_of_queues(
             _("Start one with manage.py pgjobs_worker."),
             kind=Kind.NO_WORKERS,
             is_error=True,
-            # The queues' counts can't be combined, because a tenant may use several.
-            tenants=0 if unpaused[1:] else unpaused[0][0].tenants,
+            tenants=[tenant for queue, _age in unpaused for tenant in queue.tenants],
             age=max(age for _queue, age in unpaused),
             size=sum(queue.pending for queue, _age in unpaused),
         )
@@ -301,7 +300,7 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
         # Its cause counts the jobs.
         size=0,
         is_error=True,
-        tenants=jobs.tenants,
+        tenants=len(jobs.tenants),
     )
 
 

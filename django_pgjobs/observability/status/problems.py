@@ -5,7 +5,7 @@ The health command, the metrics and the admin overview all report the same probl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from enum import StrEnum
@@ -18,6 +18,7 @@ from django.utils.translation import ngettext
 
 from ..database.findings import grouped
 from ..durations import duration, local_time
+from ..tenant_names import label_of, names_of
 
 #: Job counts stop at this number.
 COUNT_AT_MOST: Final = 10_000
@@ -104,6 +105,7 @@ class Problem:
         name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
         is_error: True if jobs are dead or late; otherwise the problem is a warning.
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
+        tenant_id: the affected tenant, if there is only one. ``name_tenants`` puts it in words.
         age: how long the problem has lasted, if known.
         key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
         cause: the key of the problem that would explain this one.
@@ -141,6 +143,7 @@ class Problem:
     last_age: timedelta | None = None
     job_name: str = ""
     advice: str = ""
+    tenant_id: int = 0
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)
@@ -163,11 +166,21 @@ def describe(
 ) -> Problem:
     """Return a problem whose detail starts with who is affected and since when.
 
-    ``has_more`` says that the tenants were counted among only some of the jobs.
+    ``tenants`` are ids. ``has_more`` says that they are those of only some of the jobs.
     """
-    problem = Problem(text, kind=kind, **fields)
-    extent = _extent(problem.tenants, problem.age, has_more=has_more)
-    return replace(problem, detail=" ".join(filter(None, [extent, *sentences])))
+    ids = set(fields.pop("tenants", ())) - {0}
+    sole = {"tenant_id": min(ids)} if len(ids) == 1 and not has_more else {}
+    extent = _extent(0 if sole else len(ids), fields.get("age"), has_more=has_more)
+    detail = " ".join(filter(None, [extent, *sentences]))
+    return Problem(text, detail, kind=kind, tenants=len(ids), **fields | sole)
+
+
+def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
+    """Name the tenant of each problem that has only one. A locked table can't hold up an alert."""
+    names = names_of((one.tenant_id for one in problems), timeout="1s")
+    for one in problems:
+        text = _("Affects tenant %(tenant)s.") % {"tenant": label_of(one.tenant_id, names)}
+        yield replace(one, detail=f"{text} {one.detail}") if one.tenant_id else one
 
 
 def counted(jobs: int, *, has_more: bool = False) -> str:

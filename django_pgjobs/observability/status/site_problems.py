@@ -144,6 +144,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
         "" if schedule.problem else advice,
         kind=Kind.LATE_SCHEDULE,
         key=key_of("schedule", schedule.tenant_id, schedule.name),
+        tenant_id=schedule.tenant_id,
         cause="" if schedule.problem else Kind.MAINTENANCE,
         subject=Subject.SCHEDULE,
         name=schedule.name,
@@ -318,5 +319,6 @@ def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
         kind=Kind.TENANT_MOVE,
         key=key_of(Kind.TENANT_MOVE, tenant),
         subject=Subject.TENANT_MOVE,
+        tenant_id=tenant,
         age=age,
     )

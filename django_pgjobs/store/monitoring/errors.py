@@ -25,7 +25,7 @@ class DeadJobs:
     """Recently dead jobs with the same name and error, counted up to a bound.
 
     Attributes:
-        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        tenants: the tenants that they belong to, without 0.
         first_age: the time since the first of them died.
         last_age: the time since the last of them died.
         is_redrivable: False if each was erased or superseded, or a completed job holds its key.
@@ -36,7 +36,7 @@ class DeadJobs:
     job_name: str
     error_class: str | None
     jobs: int
-    tenants: int
+    tenants: list[int]
     first_age: timedelta
     last_age: timedelta
     is_redrivable: bool = True
@@ -50,7 +50,7 @@ class RefusedJobs:
     Attributes:
         reason: the error message of the latest attempt.
         jobs: how many there are, up to a bound, which ``has_more`` says was reached.
-        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        tenants: the tenants that they belong to, without 0.
         age: the time since the first of them was claimed.
     """
 
@@ -58,7 +58,7 @@ class RefusedJobs:
     reason: str
     error_class: str | None
     jobs: int
-    tenants: int
+    tenants: list[int]
     age: timedelta
     has_more: bool
 

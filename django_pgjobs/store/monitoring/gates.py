@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -12,12 +13,12 @@ from ..execute import Executor, JobId, fetch_rows, fetch_values
 class HeldJobs:
     """How many jobs a breaker or limit blocks, up to a bound.
 
-    ``tenants`` is counted only for breakers, and is 0 if the project has no tenants.
+    ``tenants`` is read only for breakers, and leaves out 0.
     """
 
     name: str
     jobs: int
-    tenants: int = 0
+    tenants: Collection[int] = ()
 
 
 @dataclass(frozen=True, slots=True)

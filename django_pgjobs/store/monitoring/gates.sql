@@ -2,7 +2,7 @@
 --
 -- limit  int  count each breaker's jobs up to this number
 --
--- Returns `name`, `jobs` and `tenants` (0 if tenants are not used) for each breaker.
+-- Returns `name`, `jobs` and `tenants` (their ids, without 0) for each breaker.
 -- Index   jobs_active_held_by
 SELECT breakers.name,
     counted.jobs,
@@ -10,7 +10,7 @@ SELECT breakers.name,
 FROM breakers
 CROSS JOIN LATERAL (
     SELECT coalesce(sum(tenant.jobs), 0)::integer AS jobs,
-        count(nullif(tenant.tenant_id, 0))::integer AS tenants
+        coalesce(array_agg(tenant.tenant_id) FILTER (WHERE tenant.tenant_id <> 0), '{}') AS tenants
     FROM (
         SELECT first.tenant_id,
             count(*) AS jobs

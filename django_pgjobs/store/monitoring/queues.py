@@ -20,7 +20,7 @@ class QueueState:
     Attributes:
         pending: jobs that are ready to be claimed, counted up to a bound.
         oldest_pending_age: how long the oldest pending job has been due; None if there is none.
-        tenants: how many tenants have pending jobs; 0 if the project has no tenants.
+        tenants: the tenants that have pending jobs, without 0.
         workers: workers that serve the queue and are not draining.
         draining: draining workers, which claim nothing and so have no free slots.
         slots: the total slots of its workers, shared with any other queues that they serve.
@@ -34,7 +34,7 @@ class QueueState:
     pending: int = 0
     running: int = 0
     oldest_pending_age: timedelta | None = None
-    tenants: int = 0
+    tenants: Collection[int] = ()
     workers: int = 0
     draining: int = 0
     slots: int = 0
@@ -47,11 +47,11 @@ class QueueState:
 
 @dataclass(frozen=True, slots=True)
 class QueueWait:
-    """How long a queue's oldest pending job has been due, and how many tenants are waiting."""
+    """How long a queue's oldest pending job has been due, and which tenants are waiting."""
 
     queue_name: str
     age: timedelta
-    tenants: int
+    tenants: list[int]
     ungated_age: timedelta | None = None
 
 

@@ -138,7 +138,7 @@ ORDER BY names.queue_name
 -- only by the wait time that its lower priority is worth.
 --
 -- Returns `queue_name`, `age` (how long the oldest job has been due), `ungated_age` (the same among the jobs that
--- have not waited for a limit or a group) and `tenants` (0 if tenants are not used) for each queue that has
+-- have not waited for a limit or a group) and `tenants` (their ids, without 0) for each queue that has
 -- pending jobs.
 -- Index   jobs_active_claim
 
@@ -205,7 +205,7 @@ found AS (
 )
 SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,
-    count(nullif(found.tenant_id, 0))::integer AS tenants,
+    coalesce(array_agg(found.tenant_id) FILTER (WHERE found.tenant_id <> 0), '{}') AS tenants,
     clock_timestamp() - min(found.ungated_at) AS ungated_age
 FROM found
 GROUP BY found.queue_name

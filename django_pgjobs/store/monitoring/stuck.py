@@ -107,7 +107,7 @@ class Failures:
     release: str
     jobs: int
     has_more: bool
-    tenants: int
+    tenants: list[int]
     attempts: int
     streak: int
     last_age: timedelta

@@ -18,7 +18,7 @@ class ExpiredJobs:
     job_name: str
     jobs: int
     has_more: bool
-    tenants: int
+    tenants: list[int]
     gate: str
     first_age: timedelta
     last_age: timedelta

@@ -21,7 +21,7 @@ class UnresponsiveWorker:
 
     Attributes:
         running: the number of jobs that it reported in its last heartbeat.
-        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        tenants: the tenants that they belong to, without 0.
         silence: the time since it was last seen.
         lease_left: the time until its last lease expires; None if it has no leases left.
         job_names: the name of each of its jobs, starting with those that were lost most often.
@@ -32,7 +32,7 @@ class UnresponsiveWorker:
     hostname: str
     pid: int
     running: int
-    tenants: int
+    tenants: list[int]
     silence: timedelta
     lease_left: timedelta | None
     job_names: list[str]

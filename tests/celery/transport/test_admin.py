@@ -68,13 +68,13 @@ def test_the_pages_show_the_arguments_and_the_task_id(mail, admin):
         ("rates", r'[NaN, "\u0000", "\ud800"]'),
     ]
     assert sent.id in page.text
-    assert admin.get(url("activejob")).context["rows"][0][3].startswith("(7,) {'order': ")
+    assert admin.get(url("activejob")).context["rows"][0][2].startswith("(7,) {'order': ")
 
 
 def test_the_list_respects_a_senders_argsrepr(mail, admin):
     mail.apply_async(("4111 1111",), argsrepr="(<card>,)")
 
-    assert admin.get(url("activejob")).context["rows"][0][3] == "(<card>,)"
+    assert admin.get(url("activejob")).context["rows"][0][2] == "(<card>,)"
 
 
 @pytest.mark.slow

@@ -1,0 +1,186 @@
+"""Names of tenants, from the project's model or function in ``PGJOBS["TENANT_NAMES"]``."""
+
+from __future__ import annotations
+
+import logging
+import re
+import unicodedata
+from collections.abc import Callable, Collection, Iterable
+from contextlib import ExitStack
+from typing import Any, Final, TypeVar
+
+from django.db import connections, models, transaction
+from django.utils.text import Truncator
+
+from ..conf import find_function, get_connection, get_settings, get_shards
+from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
+from ..parsing.errors import ParseError, gettext_noop
+from ..parsing.tenants import UUID_TEXT, parse_tenant, tenant_number
+from ..shards import ask_each
+from ..store.monitoring.lists import list_past_tenants
+from ..store.monitoring.server import read_in_time
+
+logger = logging.getLogger("django_pgjobs")
+
+T = TypeVar("T")
+
+#: The most tenants whose names one request compares with a search.
+SEARCHED_AT_MOST: Final = 10_000
+
+#: The most jobs, or keys of the project's model, that are read to find tenants.
+_READ_AT_MOST: Final = 100_000
+
+#: Tenants per statement on the history, where each costs an index lookup in every partition.
+_AT_ONCE: Final = 125
+
+_BIGINT: Final = range(-(2**63), 2**63)
+_ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UUID_TEXT})", re.I)
+_HASHED: Final = (models.UUIDField, models.CharField, models.TextField)
+
+#: For each model whose primary keys are hashed, the key of each id. An id's key never changes.
+_keys: Final[dict[object, dict[int, Any]]] = {}
+
+#: Straightens apostrophes and quotation marks, and drops combining accents.
+_PLAIN: Final = str.maketrans(
+    dict.fromkeys("\u2018\u2019\u201a\u02bc\u00b4`", "'")
+    | dict.fromkeys("“”„", '"')
+    | dict.fromkeys(map(chr, range(0x300, 0x370)), "")
+)
+
+
+def tenant_in(text: str) -> int | None:
+    """Return the id in a text such as ``42``, ``tenant:42``, ``customer 42`` or a UUID."""
+    match = _ID.fullmatch(text)
+    return tenant if match and (tenant := parse_tenant(match[1])) in _BIGINT else None
+
+
+def find_tenant(text: str, among: Collection[int] | None = None) -> int:
+    """Read an id, a UUID or a whole name, or raise ParseError. ``among`` limits the names."""
+    try:
+        if (tenant := parse_tenant(text)) in _BIGINT:
+            return tenant
+        raise ParseError(gettext_noop("%(value)s is too large for a tenant id."), text)
+    except ParseError:
+        if not any(map(str.isalpha, text)):
+            raise
+    bounds = _BIGINT.start, SEARCHED_AT_MOST + 1
+    ids = ids_of_model(*bounds) if among is None else among
+    if ids is None:
+        known = _ask_project(lambda _: ask_each(lambda: read_known_ids(*bounds), get_shards()))
+        ids = set[int]().union(*(known or {}).values())
+    if not (ids and get_settings().tenant_names) or len(ids) > SEARCHED_AT_MOST:
+        problem = gettext_noop("%(value)s is not an id or a UUID, and names can't be looked up.")
+        raise ParseError(problem, text)
+    found = [pk for pk, name in names_of(ids).items() if _words(name) == _words(text)]
+    if found[1:]:
+        problem = gettext_noop("Several tenants are named %(value)s. Use one of the ids %(ids)s.")
+        raise ParseError(problem, text, ids=found[:10])
+    if not found:
+        raise ParseError(gettext_noop("No tenant is named %(value)s. Use its id or UUID."), text)
+    return found[0]
+
+
+def find_named(tenant_ids: Iterable[int], text: str) -> list[int]:
+    """Return the tenants whose names contain every word of ``text``, ignoring case and accents."""
+    words = _words(text)
+    names = ((pk, " ".join(_words(name))) for pk, name in names_of(tenant_ids).items())
+    return sorted(pk for pk, name in names if all(word in name for word in words))
+
+
+def _words(text: str) -> list[str]:
+    return unicodedata.normalize("NFD", text.casefold()).translate(_PLAIN).split()
+
+
+def label_of(tenant: int, names: dict[int, str] | None = None) -> str:
+    """Return how a tenant is shown: its name and id. A hash is shown only if there is no name."""
+    names = names_of([tenant]) if names is None else names
+    if not (name := Truncator(" ".join(names.get(tenant, "").split())).chars(80)):
+        return str(tenant)
+    return f"{name} ({tenant})" if abs(tenant) < 10**12 else name
+
+
+def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
+    """Return the tenants' names, with one call to the project's function for the whole page."""
+    ids = sorted(set(tenant_ids) - {0})
+
+    def read(source: Any) -> dict[int, str]:
+        found = _rows_of(source, ids) if _is_model(source) else dict(source(ids))
+        return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
+
+    def read_timed(source: Any) -> dict[int, str] | None:
+        return read_in_time(get_connection(), lambda: read(source), timeout=timeout, may_scan=True)
+
+    return (_ask_project(read_timed if timeout else read) if ids else None) or {}
+
+
+def _rows_of(model: Any, ids: list[int]) -> dict[int, Any]:
+    keys = _keys.get(model, {}) if _is_hashed(model) else {pk: pk for pk in ids}
+    keys = keys if keys.keys() >= set(ids) else _read_keys(model)
+    rows = model._default_manager.in_bulk([keys[pk] for pk in ids if pk in keys])
+    return {pk: rows.get(keys.get(pk)) for pk in ids}
+
+
+def _is_hashed(model: Any) -> bool:
+    return isinstance(model._meta.pk.get_col("").output_field, _HASHED)
+
+
+def _read_keys(model: Any) -> dict[int, Any]:
+    keys = model._default_manager.order_by().values_list("pk", flat=True)[:_READ_AT_MOST]
+    _keys[model] = {tenant_number(key): key for key in keys if key}
+    return _keys[model]
+
+
+def ids_of_model(after: int, limit: int) -> set[int] | None:
+    """Return the next ids of the project's tenant model, or None if it names no model."""
+
+    def read(source: Any) -> set[int] | None:
+        if not _is_model(source):
+            return None
+        if _is_hashed(source):
+            return set(sorted(pk for pk in _read_keys(source) if pk > after)[:limit])
+        rows = source._default_manager.filter(pk__gt=after).exclude(pk=0).order_by("pk")
+        return set(map(int, rows.values_list("pk", flat=True)[:limit]))
+
+    return _ask_project(read)
+
+
+def read_known_ids(after: int, limit: int) -> set[int]:
+    """Return at least the next ``limit`` tenants with jobs, schedules or settings on a shard."""
+    # No index of the unfinished jobs starts with the tenant.
+    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
+    ids = set(newest[:_READ_AT_MOST])
+    for model in (TenantConfig, CronSchedule, Quota):
+        rows = model.objects.filter(tenant_id__gt=after).exclude(tenant_id=0).order_by("tenant_id")
+        ids.update(rows.values_list("tenant_id", flat=True).distinct()[:limit])
+    for _start in range(0, limit, _AT_ONCE):
+        past = list_past_tenants(get_connection(), after=after, limit=_AT_ONCE)
+        ids.update(past)
+        if len(past) < _AT_ONCE:
+            break
+        after = past[-1]
+    return ids
+
+
+def _ask_project(read: Callable[[Any], T]) -> T | None:
+    """Call ``read`` with the project's model or function. None if there is none, or it fails."""
+    path = get_settings().tenant_names
+    if path is None:
+        return None
+    try:
+        with ExitStack() as stack:
+            for connection in connections.all():
+                if connection.in_atomic_block:
+                    # With ATOMIC_REQUESTS, a database error would abort the request's transaction.
+                    stack.enter_context(transaction.atomic(using=connection.alias))
+                elif connection.connection is None:
+                    # The thread that sends alerts would never close it, even once it is broken.
+                    stack.callback(connection.close)
+            return read(find_function("TENANT_NAMES", path))
+    except Exception:
+        # The admin is needed most when the project is broken, so it must keep working.
+        logger.exception("PGJOBS['TENANT_NAMES'] failed. Showing tenant ids instead of names.")
+        return None
+
+
+def _is_model(source: Any) -> bool:
+    return isinstance(source, type) and issubclass(source, models.Model)

@@ -1,0 +1,183 @@
+"""A site whose tenants have UUID keys: it passes them as they are, and reads their names."""
+
+from __future__ import annotations
+
+from io import StringIO
+from uuid import UUID
+
+import pytest
+from django.contrib.auth.models import Group
+from django.core.management import CommandError, call_command
+from django.db import connection, models
+from django.test.utils import CaptureQueriesContext, isolate_apps
+from django.utils.functional import SimpleLazyObject
+
+from django_pgjobs import ScheduleOptions, monitoring, operations, tenant_number
+from django_pgjobs.conf import get_settings, get_shards
+from django_pgjobs.exceptions import InvalidOption
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
+from django_pgjobs.producer.options import EnqueueOptions
+from django_pgjobs.producer.tenants import default_tenant
+from tests import factories
+from tests.night import ADMIN
+
+from .conftest import url
+
+pytestmark = pytest.mark.django_db
+
+with isolate_apps("django.contrib.auth"):
+
+    class Organization(models.Model):
+        id = models.UUIDField(primary_key=True)
+        name = models.TextField()
+
+        class Meta:
+            app_label = "auth"
+
+        def __str__(self):
+            return self.name
+
+
+TEA = Organization(UUID("0f8fad5b-d9cb-469f-a165-70867728950e"), "Tea Shop")
+VINYL = Organization(UUID(int=2), "Vinyl")
+TEA_ID, VINYL_ID = tenant_number(TEA.pk), tenant_number(VINYL.pk)
+
+
+def current():
+    return SimpleLazyObject(lambda: TEA)
+
+
+def names(ids):
+    return {TEA_ID: "Tea Shop"}
+
+
+def only_tea(user):
+    return [TEA]
+
+
+@pytest.fixture
+def jobs(settings):
+    """Create the site's tenants, and return a job of each."""
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.Organization"}
+    with connection.schema_editor() as editor:
+        editor.create_model(Organization)
+    Organization.objects.bulk_create([TEA, VINYL])
+    return [factories.pending_job(tenant_id=tenant) for tenant in (TEA_ID, VINYL_ID)]
+
+
+def listed(tenant):
+    out = StringIO()
+    call_command("pgjobs_list", tenant=tenant, stdout=out)
+    return out.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("given", "tenant"),
+    [
+        (TEA.pk, TEA_ID),
+        (TEA, TEA_ID),
+        (Organization(TEA.pk.hex.upper()), TEA_ID),
+        (Group(7), 7),
+        (Group("7"), 7),
+    ],
+)
+def test_a_uuid_or_an_instance_stands_for_its_id(given, tenant):
+    job = factories.pending_job(tenant_id=tenant)
+    factories.pending_job(tenant_id=8)
+
+    assert EnqueueOptions().changed(tenant=given).tenant == tenant
+    assert ScheduleOptions(cron="@daily", tenant=given).tenant == tenant
+    assert operations.UnfinishedFilter(tenant=given).tenant == tenant
+    assert ActiveJob.objects.of_tenant(given).get().pk == job.pk
+    assert monitoring.error_groups(tenants=[given]) == []
+
+
+def test_an_unsaved_instance_is_refused():
+    with pytest.raises(InvalidOption, match="Group"):
+        EnqueueOptions().changed(tenant=Group(name="new"))
+
+
+def test_the_settings_take_uuids_and_instances(settings):
+    shards = {"default": {"TENANTS": [TEA.pk, 7]}}
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current", "SHARDS": shards}
+
+    assert default_tenant() == TEA_ID
+    assert get_shards()["default"].tenants == {TEA_ID, 7}
+
+
+@pytest.mark.parametrize("given", ["tea  SHOP", str(TEA.pk).upper(), TEA.pk, TEA, TEA_ID])
+def test_a_command_takes_a_name_or_a_uuid(jobs, given):
+    text = listed(given)
+
+    assert "Tea Shop" in text
+    assert "Vinyl" not in text
+
+
+def test_a_name_from_a_function_is_found_among_the_tenants_with_jobs(jobs, settings):
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.names"}
+
+    assert "Tea Shop" in listed("Tea Shop")
+
+
+def test_a_name_must_be_whole_and_unique_and_a_number_is_an_id(jobs):
+    Organization.objects.bulk_create(
+        [Organization(UUID(int=3), "vinyl"), Organization(UUID(int=4), str(TEA_ID))]
+    )
+
+    assert "Tea Shop" in listed(str(TEA_ID))
+    with pytest.raises(CommandError, match="'Tea'"):
+        listed("Tea")
+    with pytest.raises(CommandError, match=str(VINYL_ID)):
+        listed("Vinyl")
+
+
+@pytest.mark.parametrize("text", ["Tea Shop", str(TEA.pk)])
+def test_the_admin_finds_a_tenant_by_name_or_uuid(viewer, jobs, text):
+    for query in ({"tenant": text}, {"q": f'tenant:"{text}"'}):
+        rows = viewer.get(url("activejob"), query).context["rows"]
+        assert [row[0].pk for row in rows] == [jobs[0].pk]
+    assert viewer.get(url("tenantconfig"), {"q": text}).url.endswith(f"tenant={TEA_ID}")
+
+
+def test_a_limited_user_cannot_tell_which_other_names_exist(viewer, settings, jobs):
+    settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": f"{__name__}.only_tea"}
+
+    def errors(name):
+        query = {"tenant": name, "q": f'tenant:"{name}"'}
+        form = viewer.get(url("activejob"), query).context["form"]
+        return form.errors.as_text().replace(name, "")
+
+    assert errors("Vinyl") == errors("Nobody") != errors("Tea Shop") == ""
+    assert "Vinyl" not in viewer.get(url("activejob"), {"tenant": str(VINYL.pk)}).text
+
+
+def test_pages_show_the_name_in_place_of_the_hash(admin_client, jobs):
+    factories.CronScheduleFactory(tenant_id=TEA_ID)
+    factories.ActiveJobFactory(status="blocked", held_by=f"group {TEA_ID}/a", tenant_id=TEA_ID)
+
+    for address in (
+        ADMIN,
+        *map(url, ("activejob", "tenantconfig", "cronschedule", "limit")),
+        url("activejob", "change", jobs[0].pk),
+        url("activejob", "cancel") + f"?tenant={TEA.pk}",
+        url("queueconfig", "change", "default"),
+    ):
+        assert "Tea Shop" in admin_client.get(address).text, address
+
+
+def test_a_problem_names_its_only_tenant_and_all_names_are_read_together(jobs):
+    for name, tenants in (("a", [TEA_ID]), ("b", [VINYL_ID]), ("c", [TEA_ID, VINYL_ID])):
+        for tenant in tenants:
+            factories.dead_job(job_name=name, fingerprint=name, tenant_id=tenant)
+
+    with CaptureQueriesContext(connection) as queries:
+        problems = read_health(connection.connection, get_settings()).problems
+    own = read_problems_of_tenants(connection, get_settings(), [TEA_ID])
+
+    details = {one.job_name: one.detail for one in problems}
+    assert "Tea Shop" in details["a"]
+    assert "Vinyl" in details["b"]
+    assert "2 tenants" in details["c"]
+    assert sum('"auth_organization"."name"' in query["sql"] for query in queries) == 1
+    assert ["Tea Shop" in one.detail for one in own] == [True, True]
