@@ -57,6 +57,7 @@ class ShownProgress:
         current: the amount of work done; for a batch, the number of finished jobs.
         total: the total amount of work.
         message: a short status message from the handler.
+        is_cancelled: ``state`` is ``failed`` because of a cancellation, and no job is dead.
     """
 
     state: Literal["waiting", "running", "done", "failed"]
@@ -64,6 +65,7 @@ class ShownProgress:
     current: float | None = None
     total: float | None = None
     message: str = ""
+    is_cancelled: bool = False
 
     @property
     def has_ended(self) -> bool:
@@ -215,8 +217,8 @@ def _of_job(job: EnqueuedJob) -> ShownProgress:
     match job.status:
         case JobStatus.COMPLETED:
             return ShownProgress("done", percent=100)
-        case JobStatus.DEAD | JobStatus.CANCELLED:
-            return ShownProgress("failed")
+        case JobStatus.DEAD | JobStatus.CANCELLED as status:
+            return ShownProgress("failed", is_cancelled=status == JobStatus.CANCELLED)
         case JobStatus.RUNNING if job.progress is not None:
             last = job.progress
             return ShownProgress("running", last.percent, last.current, last.total, last.message)
@@ -231,5 +233,6 @@ def _of_batch(batch: Batch) -> ShownProgress:
     if counts.unfinished:
         percent = percent_of(finished, counts.total)
         return ShownProgress("running", percent, finished, counts.total)
-    succeeded = counts.completed + counts.unneeded == counts.total
-    return ShownProgress("done" if succeeded else "failed", 100, finished, counts.total)
+    if counts.completed + counts.unneeded == counts.total:
+        return ShownProgress("done", 100, finished, counts.total)
+    return ShownProgress("failed", 100, finished, counts.total, is_cancelled=not counts.dead)

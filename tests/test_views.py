@@ -43,6 +43,7 @@ def test_a_script_reads_json(client, running):
         "current": 1,
         "total": 3,
         "message": "<b>pages</b>",
+        "is_cancelled": False,
     }
     assert "no-store" in response["Cache-Control"]
 
@@ -81,6 +82,19 @@ def test_a_failure_shows_no_reason(client):
 
     assert 'data-state="failed"' in page
     assert "money" not in page
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize("status", ["dead", "cancelled"])
+def test_a_cancellation_is_told_from_a_failure(client, status, is_batch):
+    batch = factories.JobBatchFactory()
+    job = getattr(factories, f"{status}_job")(batch_id=batch.id)
+    url = progress_url(Batch(batch.id) if is_batch else job.id)
+
+    shown = client.get(url, headers=JSON).json()
+
+    assert (shown["state"], shown["is_cancelled"]) == ("failed", status == "cancelled")
+    assert ("Cancelled" in client.get(url).text) == (status == "cancelled")
 
 
 def test_a_batch_shows_how_many_of_its_jobs_have_finished(client):
