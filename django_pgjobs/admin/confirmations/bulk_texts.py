@@ -131,7 +131,8 @@ def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
         sentences.append((jobs, text + " " + _(why)))
     for note, jobs in seen.notes.items():
         text = ngettext("Note on %(count)s job:", "Note on each of %(count)s jobs:", jobs)
-        sentences.append((jobs, text + " " + _(note)))
+        count = "%(count)s" if seen.is_checked and seen.is_complete else "%(count)s+"
+        sentences.append((jobs, text % {"count": count} + " " + _(note)))
     if not seen.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
     return " ".join(text % {"count": grouped(count)} for count, text in sentences if count)

@@ -18,7 +18,7 @@ class Kind:
     Attributes:
         run: takes an actor, job ids, ``reason`` and the options, and returns a result.
         changed: returns the ids of the selected jobs that a result lists as changed.
-        foresee: takes batches of ids and the options, and yields the jobs that ``run`` would skip.
+        foresee: takes batches of ids and the options, and returns skips, or skips and notes.
         filter: the class of filter that selects its jobs; None for either.
         options: the names of its options.
         is_watched: whether the jobs run again, so that their outcomes decide if it continues.
@@ -27,16 +27,15 @@ class Kind:
     permission: str
     run: Callable[..., Any]
     changed: Callable[[Any], list[JobId]]
-    foresee: Callable[..., forecasts.Skips]
+    foresee: Callable[..., forecasts.Skips | tuple[forecasts.Skips, forecasts.Skips]]
     filter: type[UnfinishedFilter | UnsuccessfulFilter] | None = UnfinishedFilter
     options: tuple[str, ...] = ()
     is_watched: bool = False
 
     def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
-        """Return the jobs that ``run`` would skip, and notes on those that it would run again."""
-        if self.run is redrives.redrive:
-            return forecasts.plan_redrive(batches)
-        return self.foresee(batches, **options), iter(())
+        """Return the jobs that ``run`` would skip, and notes on the others."""
+        found = self.foresee(batches, **options)
+        return found if isinstance(found, tuple) else (found, iter(()))
 
 
 KINDS: Final[Mapping[str, Kind]] = {
@@ -44,13 +43,13 @@ KINDS: Final[Mapping[str, Kind]] = {
         permission=cancellations.CANCEL_JOB,
         run=cancellations.cancel,
         changed=lambda done: done.cancelled + done.requested,
-        foresee=forecasts.foresee_cancel,
+        foresee=forecasts.plan_cancel,
     ),
     "redrive": Kind(
         permission=redrives.REDRIVE_JOB,
         run=redrives.redrive,
         changed=lambda done: done.redriven,
-        foresee=forecasts.foresee_redrive,
+        foresee=forecasts.plan_redrive,
         filter=UnsuccessfulFilter,
         is_watched=True,
     ),

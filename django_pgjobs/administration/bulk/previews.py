@@ -24,7 +24,7 @@ from ..filters import (
     parameters_of,
     search,
 )
-from ..operations.forecasts import RUNNING
+from ..operations.forecasts import RUNNING, names_with_hooks
 from ..operations.selection import BATCH, batched
 from .kinds import KINDS
 
@@ -50,7 +50,7 @@ class Preview:
             finished ones, how many the action would skip.
         samples: the ids of the newest jobs found.
         skipped: how many of the jobs the action would skip, by a sentence that says why.
-        notes: likewise, the dependents that a redrive brings back, and the jobs to check first.
+        notes: likewise, the jobs with side effects, such as hooks or dependents that come back.
         is_checked: False if there was no time to check every job, so it may skip more.
     """
 
@@ -101,7 +101,8 @@ def preview_shard(
     seen = count_jobs(actor, wanted)
     if not seen.count:
         return seen
-    if action in {"cancel", "purge", "move"} and not (options or isinstance(wanted, ChosenJobs)):
+    is_plain = action in {"purge", "move"} or (action == "cancel" and not names_with_hooks())
+    if is_plain and not (options or isinstance(wanted, ChosenJobs)):
         # Only the status matters, and the count has it. That saves a walk through the table.
         skips_running = seen.exceptions and action != "cancel"
         return (

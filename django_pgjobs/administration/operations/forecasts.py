@@ -17,10 +17,10 @@ from ...conf import first_shard, get_connection
 from ...exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
 from ...models import ActiveJob, CompletedJob
 from ...models.celery import CeleryChord
-from ...models.internal import JobDependency
+from ...models.internal import JobDependency, JobHook
 from ...models.steps import current_waits
 from ...producer.keys.former_names import all_aliases
-from ...states import EXPIRED, JobStatus
+from ...states import EXPIRED, SETTLE, JobStatus
 from ...store.execute import JobId
 from ...store.gates.dependencies import (
     find_busy_fallbacks,
@@ -56,6 +56,7 @@ UNMET: Final = gettext_noop(
 DEPENDENT: Final = gettext_noop("It is a dependent that comes back too, and waits again.")
 CANCELLED_AGAIN: Final = gettext_noop("It won't run: an unmet dependency cancels it again.")
 FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you redrive.")
+STARTS_HOOK: Final = gettext_noop("Cancelling it enqueues its on_failure job.")
 CHORD_LOST: Final = gettext_noop(
     "Its chord has expired or is in another result backend, so a redrive can't be relied on to "
     "run the body. Send the chord again."
@@ -72,13 +73,21 @@ INTERRUPTIONS: Final = frozenset(
 )
 
 
-def foresee_cancel(batches: Batches) -> Skips:
-    """Yield the jobs that it is too late to cancel."""
+def plan_cancel(batches: Batches) -> tuple[Skips, Skips]:
+    """Return the jobs that it is too late to cancel, and notes on those that start a hook."""
+    late, hooked, names = list[JobId](), list[JobId](), names_with_hooks()
     for ids in batches:
         finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
         # A job that its parents have cancelled can still be kept from coming back.
-        finished -= find_contended(get_connection(), finished).keys()
-        yield from ((pk, FINISHED) for pk in sorted(finished))
+        late += sorted(finished - find_contended(get_connection(), finished).keys())
+        jobs = ActiveJob.objects.filter(pk__in=ids, job_name__in=names)
+        hooked += sorted(map(JobId, jobs.values_list("pk", flat=True)))
+    return ((pk, FINISHED) for pk in late), ((pk, STARTS_HOOK) for pk in hooked)
+
+
+def names_with_hooks() -> list[str]:
+    """Return the names of the jobs that declare ``on_failure``."""
+    return list(JobHook.objects.exclude(hook_name=SETTLE).values_list("pk", flat=True))
 
 
 def foresee_purge(batches: Batches) -> Skips:
