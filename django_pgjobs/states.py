@@ -86,7 +86,7 @@ _UNSUCCESSFUL = FINAL - {JobStatus.COMPLETED}
 #: a failed liveness probe or a memory watchdog sends the same signal as a deploy.
 FREE_SHUTDOWNS = 10
 
-#: The fingerprint of attempts whose worker was killed during a graceful shutdown.
+#: Starts the fingerprints of attempts whose worker was killed during a graceful shutdown.
 KILLED_WHILE_STOPPING = "00d7c1a95e3b62f4"
 
 #: The fingerprint of a job that was cancelled because it had expired.

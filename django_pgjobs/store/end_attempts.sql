@@ -91,7 +91,7 @@ owned AS MATERIALIZED (
         job.is_unstarted,
         given.outages,
         given.traceback,
-        CASE WHEN cause.is_interrupted THEN @fingerprint_of('interrupted') ELSE given.fingerprint END AS fingerprint,
+        CASE WHEN cause.is_interrupted THEN @for_name(@fingerprint_of('interrupted'), job) ELSE given.fingerprint END AS fingerprint,
         -- Used only if this attempt is the job's last.
         CASE
             WHEN given.fingerprint = @expired() THEN @EXPIRED_END

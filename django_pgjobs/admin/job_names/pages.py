@@ -21,7 +21,7 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...definitions.retries import retry_duration
 from ...models import ActiveJob, CompletedJob
-from ...states import FINAL, JobStatus
+from ...states import FINAL, SETTLE, JobStatus
 from ...store.pauses import JobPauseState, read_job_pauses
 from ..common.base import LinkedAdmin
 from ..common.charts import sparkline
@@ -115,7 +115,6 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
             "figures": totals.get(name, Figures()),
             "unfinished": found.counts_of(name).total(),
             "is_paused": name in found.pauses,
-            "is_registered": name in registry,
         }
         for name in sorted(names)
         if text.casefold() in name.casefold()
@@ -128,6 +127,8 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         changes = _changes(request, found, [row["name"] for row in shown])
     for row in shown:
         row["change"] = (changes or {}).get(row["name"])
+        # Some jobs are loaded on demand, and only workers declare Celery's hook.
+        row["is_registered"] = row["name"] == SETTLE or registry.load(row["name"]) is not None
     return page.render(
         request,
         "pgjobs/job_names.html",
@@ -160,7 +161,8 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         "pgjobs/job_name.html",
         title=name,
         parents=[(_("Job names"), admin_url(request, "activejob", "names"))],
-        definition=registry.find(name),
+        definition=registry.load(name),
+        is_internal=name == SETTLE,
         default_queue=get_settings().default_queue,
         **_retries(name),
         pause=pause,

@@ -11,7 +11,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...celery.messages import task_id_of
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
@@ -64,7 +64,7 @@ def headline_of(
             return _retrying(job, attempts, now)
         case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
             text = _("Starts in %(time)s.")
-            if attempts and attempts[-1].fingerprint == NEEDS_NEWER_CODE:
+            if attempts and was_refused(attempts[-1].fingerprint):
                 text = _("Its worker couldn't run it. It will be offered again in %(time)s.")
             elif attempts and is_task_retry(job, attempts[-1]):
                 text = _("The task asked for a retry, which starts in %(time)s.")

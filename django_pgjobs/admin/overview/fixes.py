@@ -50,6 +50,7 @@ _PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.PAUSED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
     Subject.QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
     Subject.JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.REFUSED_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.DEAD_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),
     Subject.OPEN_BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
     Subject.BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
@@ -81,6 +82,7 @@ class Fix:
         key: The primary key of the row to run ``action`` on.
         about: The URL of the page that shows the problem's subject.
         pause: The URL of a second button, which pauses the problem's jobs.
+        retry: The URL of a button that retries the jobs that have the error but aren't dead yet.
     """
 
     label: str
@@ -89,6 +91,7 @@ class Fix:
     key: str = ""
     about: str = ""
     pause: str = ""
+    retry: str = ""
 
 
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
@@ -107,7 +110,10 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
     name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
-    return replace(_action(problem.subject, name, request) or link, about=link.url)
+    fix = replace(_action(problem.subject, name, request) or link, about=link.url)
+    is_failing = problem.job_name and any(one.key == problem.key for one in problem.consequences)
+    retry = is_failing and _action(Subject.FAILING_JOBS, problem.job_name, request)
+    return replace(fix, retry=retry.url) if retry else fix
 
 
 def name_to_pause(problem: Problem, request: HttpRequest) -> str:
@@ -175,6 +181,7 @@ def _link(problem: Problem, request: HttpRequest) -> Fix | None:
     args = [row] if page == "change" else []
     query = {
         Subject.JOB: {"job": problem.name},
+        Subject.REFUSED_JOBS: {"job": problem.name},
         Subject.FAILING_JOBS: {"status": "failed", "job": problem.name},
         Subject.PAUSED_JOB: {"status": "blocked", "job": problem.name},
         Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},

@@ -119,6 +119,7 @@ def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
         url=with_shard(fix.url, alias),
         about=with_shard(fix.about, alias),
         pause=fix.pause and with_shard(fix.pause, alias),
+        retry=fix.retry and with_shard(fix.retry, alias),
     )
     return replace(problem, text=f"{alias}: {problem.text}"), there
 

@@ -226,10 +226,8 @@ def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
 def _offer_again(moved: Iterable[ActiveJob]) -> None:
     """End the delay of the jobs that a worker couldn't run under their old name or queue."""
     claims = {job.pk: job.claims for job in moved if job.status == JobStatus.RETRYABLE}
-    refusals = JobAttempt.objects.filter(job_id__in=claims, fingerprint=NEEDS_NEWER_CODE)
-    ids = [
-        JobId(pk) for pk, claim in refusals.values_list("job_id", "claim") if claims[pk] == claim
-    ]
+    tries = JobAttempt.objects.filter(job_id__in=claims, fingerprint__startswith=NEEDS_NEWER_CODE)
+    ids = [JobId(pk) for pk, claim in tries.values_list("job_id", "claim") if claims[pk] == claim]
     if ids:
         due = reschedule_jobs(get_connection(), ids, at=None, delay=None)
         wake_queues(get_connection(), Counter(job.queue_name for job in due if job.queue_name))

@@ -22,7 +22,7 @@ MAX_MESSAGE: Final = 10_000
 #: Maximum length of a traceback, in characters. The middle of a longer one is cut.
 MAX_TRACEBACK: Final = 50_000
 
-#: Fingerprint of attempts that could not run for lack of their code, key, files or migration.
+#: Starts the fingerprints of attempts that lacked their code, key, files or migration.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
 #: Paths of the frames between a worker and its handler. These vary by pool and by release.
@@ -94,15 +94,15 @@ def traceback_of(error: BaseException) -> str:
     return storable(text, MAX_TRACEBACK)
 
 
-def fingerprint_of(error: BaseException) -> str:
+def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     """Return a hex hash that groups similar errors.
 
     It covers the exception class and the sequence of functions in the traceback. It ignores line
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
 
-    It has 16 digits, and six more if the class has digits in its path, like ``Http404``. An HTTP
-    error's status code comes last. So it begins with what older releases stored and muted.
+    It has 16 digits, and six more for ``job_name`` or a class with digits, like ``Http404``. An
+    HTTP error's status code comes last. So it begins with what older releases stored and muted.
     """
     every = traceback.extract_tb(error.__traceback__)
     frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
@@ -111,8 +111,18 @@ def fingerprint_of(error: BaseException) -> str:
     kind = class_path(error)
     text = "\n".join([kind, *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    variant = _hash(kind)[:6] if _VARYING.search(kind) else ""
+    variant = _hash(kind + job_name)[:6] if job_name or _VARYING.search(kind) else ""
     return _hash(text)[:_DIGITS] + variant + _http_status_of(error)
+
+
+def fingerprint_of_refusal(error_class: str, job_name: str) -> str:
+    """Return the fingerprint of an attempt that a worker requeued because it couldn't run it."""
+    return NEEDS_NEWER_CODE + _hash(error_class + job_name)[:6]
+
+
+def was_refused(fingerprint: str | None) -> bool:
+    """Return whether a worker requeued an attempt because it couldn't run it."""
+    return (fingerprint or "").startswith(NEEDS_NEWER_CODE)
 
 
 def _http_status_of(error: BaseException) -> str:
@@ -133,8 +143,8 @@ def http_status_in(fingerprint: str) -> str:
 
 def families_of(fingerprint: str) -> list[str]:
     """Return a fingerprint, and then the broader ones that older releases gave its error."""
-    without_status = fingerprint.removesuffix(http_status_in(fingerprint))
-    return list(dict.fromkeys([fingerprint, without_status, fingerprint[:_DIGITS]]))
+    status, stem = http_status_in(fingerprint), fingerprint[:_DIGITS]
+    return [*dict.fromkeys([fingerprint, fingerprint.removesuffix(status), stem + status, stem])]
 
 
 def _hash(text: str) -> str:

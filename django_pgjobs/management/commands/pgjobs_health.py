@@ -72,7 +72,7 @@ def _row_of(queue: dict[str, Any]) -> tuple[object, ...]:
     age = queue["oldest_pending_age_seconds"]
     return (
         queue["queue"],
-        queue["pending"],
+        str(queue["pending"]) + "+" * queue["has_more_pending"],
         queue["running"],
         None if age is None else duration(timedelta(seconds=age)),
         queue["workers"],

@@ -12,6 +12,7 @@ from ...observability.database.schema import require_schema
 from ...observability.durations import duration
 from ...observability.scaling import wanted_slots
 from ...observability.status.health import read_queue_states
+from ...observability.status.problems import COUNT_AT_MOST
 from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_history, read_statistics
 from ..output import as_json, write_table
@@ -35,7 +36,7 @@ class Command(ShardCommand):
         rows = []
         for queue in queues:
             history = histories.get(queue.queue_name)
-            age = queue.oldest_pending_age
+            age, has_more = queue.oldest_pending_age, queue.pending >= COUNT_AT_MOST
             rows.append(
                 {
                     "queue": queue.queue_name,
@@ -51,6 +52,8 @@ class Command(ShardCommand):
                     "paused": queue.is_paused if options["json"] else "yes" * queue.is_paused,
                 }
             )
+            shown = {"pending": str(queue.pending) + "+" * has_more}
+            rows[-1] |= {"has_more_pending": has_more} if options["json"] else shown
         if options["json"]:
             self.stdout.write(as_json(rows))
         elif rows:

@@ -14,7 +14,7 @@ from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
 from ...conf import get_connection, get_settings
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.errors import was_refused
 from ...definitions.registry import registry
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ...store.execute import Executor
@@ -30,6 +30,7 @@ from ...store.monitoring.jobs import (
 )
 from ...store.monitoring.server import read_only
 from ...store.monitoring.workers import Vitals, read_vitals
+from ..status.job_problems import advice_on_refusal
 from ..status.lateness import is_unknown_job
 from ..status.problems import COUNT_AT_MOST
 from ..tenant_names import label_of
@@ -89,7 +90,7 @@ def take_snapshot(
     with read_only(connection):
         last = attempts.first()
         is_moved = last and (last.job_name, last.queue_name) != (job.job_name, job.queue_name)
-        if last and is_moved and last.fingerprint == NEEDS_NEWER_CODE:
+        if last and is_moved and was_refused(last.fingerprint):
             # That a worker couldn't run it before the move says nothing about it now.
             last = None
         now = read_clock(connection).now
@@ -207,13 +208,15 @@ def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 
 def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
-    """Yield a sentence if the last worker to try a job did not recognize its name."""
+    """Yield a sentence if the last worker to try a job could not run it."""
     last = snapshot.last_attempt
     if last is not None and is_unknown_job(last.error_class):
         text = _("Worker %(worker)s could not run job #%(job)d.")
         then = _("Deploy the code that defines the job, and restart the workers.")
         values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
         yield f"{text % values} {last.error_message} {then}"
+    elif last is not None and was_refused(last.fingerprint):
+        yield from filter(None, [advice_on_refusal(last.error_class)])
 
 
 def find_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
@@ -265,6 +268,11 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 def has_free_worker(snapshot: Snapshot, queue: str) -> bool:
     """Return whether a worker had a free slot at its last heartbeat, and may still have one."""
     if not (workers := [one for one in snapshot.workers_of(queue) if one.free_for(queue)]):
+        return False
+    every = snapshot.workers_of(queue)
+    slots = sum(one.slots.get(queue, {}).get("all", one.concurrency) for one in every)
+    if snapshot.ahead and 2 * sum(one.free_for(queue) for one in workers) <= slots:
+        # With a backlog, a few free slots are only between two jobs.
         return False
     full_at = sum(one.running + one.free_for(queue) for one in workers)
     ids = [one.pk for one in workers]

@@ -416,6 +416,7 @@ def queue_as_dict(queue: QueueState) -> dict[str, Any]:
         "queue": queue.queue_name,
         "is_paused": queue.is_paused,
         "pending": queue.pending,
+        "has_more_pending": queue.pending >= COUNT_AT_MOST,
         "running": queue.running,
         "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
         "target_seconds": queue.target.total_seconds(),

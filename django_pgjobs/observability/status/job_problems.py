@@ -9,11 +9,11 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ... import exceptions
 from ...administration.access.actors import shown
 from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
-from ...exceptions import MigrationPending, StorageUnavailable
 from ...parsing.suggestions import nearest
 from ...store.monitoring.errors import DeadJobs, RefusedJobs
 from ...store.monitoring.queues import QueueState, QueueWait
@@ -178,7 +178,9 @@ def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
 
 
 def _late_queue(queue: QueueState, age: timedelta) -> Problem:
-    full = _("All worker slots are busy (%(slots)s in total). Start more workers.")
+    full = _("Worker slots are busy (%(slots)s in total). Start more workers.")
+    if queue.tenants:
+        full += " " + _("If a tenant's concurrency cap keeps slots free, raise it instead.")
     full += " " + _("If this wait is expected, raise the queue's target.")
     free = _(
         "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
@@ -187,7 +189,7 @@ def _late_queue(queue: QueueState, age: timedelta) -> Problem:
         queue,
         age,
         _waiting(queue.queue_name, age, queue.target),
-        full % {"slots": queue.slots} if queue.running >= queue.slots else free,
+        full % {"slots": queue.slots} if queue.is_busy else free,
         kind=Kind.LATE_QUEUE,
         subject=Subject.QUEUE,
     )
@@ -225,6 +227,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     count = counted(jobs.jobs, has_more=jobs.has_more)
     error = error_name(jobs.error_class, jobs.fingerprint)
     advice = _advice_on_dead_jobs(jobs)
+    retry = _("To retry the rest: manage.py pgjobs_reschedule --job %(name)s --status retrying")
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
@@ -232,6 +235,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         else "",
         in_release(latest.release) if latest else "",
         *advice,
+        retry % {"name": jobs.job_name} if latest and latest.jobs else "",
         kind=Kind.DEAD_JOBS,
         key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
         message=latest.message if latest else "",
@@ -263,9 +267,8 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
 
 def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
     """Yield a problem for each name whose jobs the workers requeue instead of running them."""
-    unmigrated = [
-        one for one in refused if error_name(one.error_class) == MigrationPending.__name__
-    ]
+    pending = exceptions.MigrationPending.__name__
+    unmigrated = [one for one in refused if error_name(one.error_class) == pending]
     yield from (unrunnable_jobs_problem(jobs) for jobs in refused if jobs not in unmigrated)
     if any(jobs.age > _MIGRATE_WITHIN for jobs in unmigrated):
         yield _unapplied_migration(unmigrated)
@@ -304,7 +307,23 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
     )
 
 
+def advice_on_refusal(error_class: str | None) -> str:
+    """Say how to fix jobs that workers requeue, unless deploying their code is the fix."""
+    return {
+        exceptions.InvalidPayload.__name__: _(
+            "If an argument was renamed or removed, raise the job's payload_version and convert "
+            "the stored arguments with upcast. If the workers run older code, restart them. The "
+            "jobs then continue within ten minutes."
+        ),
+        exceptions.EncryptionKeyMissing.__name__: _("Add the missing key to ENCRYPTION_KEYS."),
+        exceptions.StorageUnavailable.__name__: _(
+            "Fix the storage for large arguments. The jobs will then continue automatically."
+        ),
+    }.get(error_name(error_class), "")
+
+
 def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
+    advice = advice_on_refusal(jobs.error_class)
     text = ngettext(
         "%(jobs)s %(name)s job is waiting for a worker that can run it.",
         "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",
@@ -314,13 +333,12 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # A worker's message about an unknown name goes on to list every name that it knows.
         jobs.reason.partition("\n")[0],
-        _("Fix the storage for large arguments. The jobs will then continue automatically.")
-        if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
-        else _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
+        advice
+        or _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
         renamed_job_advice(jobs.job_name) if is_unknown_job(jobs.error_class) else "",
         kind=Kind.UNKNOWN_JOB,
         key=key_of("job", jobs.job_name),
-        subject=Subject.JOB,
+        subject=Subject.REFUSED_JOBS if advice else Subject.JOB,
         name=jobs.job_name,
         is_error=True,
         tenants=jobs.tenants,

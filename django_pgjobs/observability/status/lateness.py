@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Final
 
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
@@ -228,7 +228,8 @@ def _is_missing(name: str, failures: Collection[stuck.Failures]) -> bool:
     if module and any(known.rpartition(".")[0] == module for known in own):
         return registry.load(name) is None
     return any(
-        (one.fingerprint, one.job_name) == (NEEDS_NEWER_CODE, name)
+        one.job_name == name
+        and was_refused(one.fingerprint)
         and is_unknown_job(one.error_class)
         and one.last_age < REFUSED_WITHIN
         for one in failures

@@ -36,6 +36,7 @@ class Subject(StrEnum):
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"
     JOB = "job"
+    REFUSED_JOBS = "refused jobs"
     PENDING_JOBS = "pending jobs"
     DEAD_JOBS = "dead jobs"
     OPEN_BREAKER = "open breaker"

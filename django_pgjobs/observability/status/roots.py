@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.errors import was_refused
 from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ...states import JobStatus
 from ...store.breakers import BreakerState
@@ -118,7 +118,7 @@ class Tracer:
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
         guards = {name: key_of("breaker", one.name) for one in breakers for name in one.job_names}
         for one in self._backlog.failures:
-            if one.jobs and one.fingerprint not in muted and one.fingerprint != NEEDS_NEWER_CODE:
+            if one.jobs and one.fingerprint not in muted and not was_refused(one.fingerprint):
                 problem = replace(report.failing_problem(one), cause=guards.get(one.job_name, ""))
                 self._suspect(problem, [one.job_name], is_proven=keeps_failing(one))
 
@@ -131,13 +131,13 @@ class Tracer:
     def _blame_hung_jobs(self, problem: Problem) -> Problem:
         """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
         queue = self._queues.get(problem.name)
-        if problem.kind != Kind.LATE_QUEUE or queue is None or queue.running < queue.slots:
+        if problem.kind != Kind.LATE_QUEUE or queue is None or not queue.is_busy:
             return problem
         hung = [run for run in self._backlog.runs if run.id in self._suspected]
         own = [run for run in hung if run.queue_name == queue.queue_name]
         everywhere = sum(one.running for one in self._queues.values())
         for runs, running in ((own, queue.running), (hung, everywhere)):
-            if runs and 2 * len(runs) >= running:
+            if runs and 2 * len(runs) >= max(running, queue.slots):
                 return replace(problem, cause=self._suspected[runs[0].id])
         return problem
 

@@ -115,7 +115,7 @@ def unresponsive_worker_problem(
 
 def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
     """Yield one problem if workers were recently killed during a graceful shutdown."""
-    killed = [one for one in failures if one.fingerprint == KILLED_WHILE_STOPPING]
+    killed = [one for one in failures if one.fingerprint.startswith(KILLED_WHILE_STOPPING)]
     if names := [one.job_name for one in killed if one.last_age < _KILLED_WITHIN]:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),

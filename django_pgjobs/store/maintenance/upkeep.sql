@@ -5,7 +5,7 @@
 -- backoff_cap   interval     see end_attempts
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- shutdowns     int          how many shutdowns are excused while a job makes no progress
--- fingerprint   text         of the attempts that such a shutdown has ended
+-- fingerprint   text         starts those of the attempts that such a shutdown has ended
 -- silence       interval     a killed worker was last seen at least this long before its leases expire; null for any time
 -- now           timestamptz  null for the server's clock
 --
@@ -87,7 +87,7 @@ expired AS MATERIALIZED (
             THEN ' was killed while stopping. Lower SHUTDOWN_TIMEOUT, or allow more time before SIGKILL.'
             ELSE ' did not renew it.'
         END AS explanation,
-        CASE WHEN excuse.is_excused THEN %(fingerprint)s::text ELSE @fingerprint_of('lost ' || found.job_name) END AS fingerprint
+        CASE WHEN excuse.is_excused THEN @for_name(%(fingerprint)s::text, found) ELSE @fingerprint_of('lost ' || found.job_name) END AS fingerprint
     FROM found
     JOIN owners ON owners.locked_by = found.locked_by
     LEFT JOIN LATERAL (

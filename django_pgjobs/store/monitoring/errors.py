@@ -45,7 +45,7 @@ class DeadJobs:
 
 @dataclass(frozen=True, slots=True)
 class RefusedJobs:
-    """Unfinished jobs with the same name that workers requeued because they need newer code.
+    """Unfinished jobs with the same name that workers requeued because they can't run them.
 
     Attributes:
         reason: the error message of the latest attempt.

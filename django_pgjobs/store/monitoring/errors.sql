@@ -57,26 +57,39 @@ ORDER BY count(*) DESC,
 LIMIT %(limit)s::integer
 
 
--- observe/list_refused_jobs: count, by name, the unfinished jobs that workers requeued because they need newer code.
+-- observe/list_refused_jobs: count, by name, the unfinished jobs that workers requeued because they can't run them.
 --
--- fingerprint  text         the fingerprint that such attempts share
+-- fingerprint  text         how the fingerprints of such attempts start
 -- since        timestamptz  only attempts that finished after this time
 -- most         int          maximum number of attempts to read
 -- limit        int          maximum number of names
 --
 -- Returns one row per name; see RefusedJobs for the columns.
 -- Index   job_attempts_fingerprint, jobs_active_pkey
-WITH refused AS (
-    SELECT job_attempts.job_id,
-        job_attempts.job_name,
-        job_attempts.error_class,
-        job_attempts.error_message,
-        job_attempts.finished_at
-    FROM job_attempts
-    WHERE job_attempts.fingerprint = %(fingerprint)s::text
-        AND job_attempts.finished_at > %(since)s::timestamptz
-    ORDER BY job_attempts.finished_at DESC
-    LIMIT %(most)s::integer
+
+-- Loose index scan: from each such fingerprint to the next. They share `most` equally.
+WITH RECURSIVE kinds AS (
+    SELECT %(fingerprint)s::text AS fingerprint, 0 AS step
+    UNION ALL
+    SELECT next.fingerprint, kinds.step + 1
+    FROM kinds
+    CROSS JOIN LATERAL @next_value_if(job_attempts, fingerprint, kinds.fingerprint, job_attempts.finished_at > %(since)s::timestamptz) AS next
+    WHERE starts_with(next.fingerprint, %(fingerprint)s::text)
+        AND kinds.step < %(limit)s::integer
+),
+share AS (SELECT %(most)s::integer / greatest(max(kinds.step), 1) AS attempts FROM kinds),
+refused AS (
+    SELECT latest.job_id, latest.job_name, latest.error_class, latest.error_message, latest.finished_at,
+        count(*) OVER (PARTITION BY kinds.fingerprint) >= (SELECT share.attempts FROM share) AS has_more
+    FROM kinds
+    CROSS JOIN LATERAL (
+        SELECT attempt.job_id, attempt.job_name, attempt.error_class, attempt.error_message, attempt.finished_at
+        FROM job_attempts AS attempt
+        WHERE attempt.fingerprint = kinds.fingerprint
+            AND attempt.finished_at > %(since)s::timestamptz
+        ORDER BY attempt.finished_at DESC
+        LIMIT (SELECT share.attempts FROM share)
+    ) AS latest
 )
 SELECT job.job_name,
     coalesce((array_agg(@without_advice(refused.error_message) ORDER BY refused.finished_at DESC))[1], '') AS reason,
@@ -84,7 +97,7 @@ SELECT job.job_name,
     count(DISTINCT job.id)::integer AS jobs,
     coalesce(array_agg(DISTINCT job.tenant_id) FILTER (WHERE job.tenant_id <> 0), '{}') AS tenants,
     clock_timestamp() - min(coalesce(job.started_at, job.created_at)) AS age,
-    (SELECT count(*) FROM refused) >= %(most)s::integer AS has_more
+    bool_or(refused.has_more) AS has_more
 FROM refused
 JOIN jobs_active AS job ON job.id = refused.job_id
     -- Not if it has been moved to another name since.

@@ -27,6 +27,7 @@ class QueueState:
         target: how long a job may stay pending before it counts as late.
         paused_for: the time since the queue was paused.
         oldest_ungated_age: the same age among the jobs that have not waited for a limit or group.
+        free: how many of the slots were free at the workers' last heartbeats.
     """
 
     queue_name: str
@@ -43,6 +44,13 @@ class QueueState:
     pause_reason: str = ""
     paused_for: timedelta | None = None
     oldest_ungated_age: timedelta | None = None
+    free: int = 0
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether half of the slots are taken, now or at the last heartbeats."""
+        # Even a saturated worker has slots that are between two jobs at any instant.
+        return 2 * max(self.running, self.slots - self.free) >= self.slots
 
 
 @dataclass(frozen=True, slots=True)

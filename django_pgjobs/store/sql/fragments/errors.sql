@@ -3,6 +3,9 @@
 -- fingerprint_of(cause): the fingerprint that groups the errors with this cause.
 substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)
 
+-- for_name(stem, job): a fingerprint that many jobs share, narrowed to those with this job's name.
+(@stem || substr(@fingerprint_of(@job.job_name), 1, 6))
+
 -- expected(): the fingerprint of a dead job that is no incident, as in states.EXPECTED.
 'expected'
 

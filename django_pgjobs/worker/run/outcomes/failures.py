@@ -12,6 +12,7 @@ from asyncio import CancelledError
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from inspect import unwrap
 from typing import Final
 
 from ....conf import LONGEST_DURATION
@@ -19,10 +20,10 @@ from ....definitions.attempts.context import is_final_error, log_to_store
 from ....definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
-    NEEDS_NEWER_CODE,
     chain_of,
     class_path,
     fingerprint_of,
+    fingerprint_of_refusal,
     message_of,
     storable,
     traceback_of,
@@ -182,7 +183,9 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         mismatch = definition.find_argument_error(attempt.context.arguments)
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
-            ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))
+            message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
+            log(logging.WARNING, message, mismatch, job_id)
+            ending = _postponed(attempt, class_path(mismatch), str(mismatch))
             return replace(ending, has_started=False)
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     failure = Ending(
@@ -197,7 +200,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         error_class=class_path(error),
         error_message=message_of(error),
         traceback=with_stderr(traceback_of(error), error, attempt.context),
-        fingerprint=fingerprint_of(error),
+        fingerprint=_fingerprint(definition, error),
         is_refusal=isinstance(error, EventRefused) and not error.is_outage,
     )
     # Another framework has already acted on its task's error.
@@ -210,6 +213,13 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
         return _until_migrated(attempt, failure, migration)
     return uncounted(attempt, failure, error)
+
+
+def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
+    """Tell jobs apart by their handler's frame, or by name if the error has no such frame."""
+    code = getattr(unwrap(definition.function), "__code__", None)
+    has_frame = any(frame.f_code is code for frame, _ in traceback.walk_tb(error.__traceback__))
+    return fingerprint_of(error, "" if has_frame else definition.name)
 
 
 def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending) -> Ending:
@@ -292,7 +302,7 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
         outages=None,
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
-        fingerprint=NEEDS_NEWER_CODE,
+        fingerprint=fingerprint_of_refusal(error_class, attempt.job.job_name),
         has_started=attempt.has_begun,
     )
 
