@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
+from enum import Enum
 from functools import partial
 from importlib.util import find_spec
 from typing import Any
@@ -22,6 +23,8 @@ from ..celery.moving import checks as celery_checks
 from ..conf import find_function, get_settings, get_shards
 from ..conf.strays import find_stray_settings
 from ..definitions.arguments.encryption import key_problem
+from ..definitions.arguments.objects import classes_in
+from ..definitions.arguments.signatures import annotation_of
 from ..definitions.attempts.middleware import find_factory
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
@@ -112,6 +115,22 @@ def check_decorators(**kwargs: Any) -> list[CheckMessage]:
             registry if has_cron_in_tasks_modules() else registry.peek_definitions()
         )
         if is_wrapped(definition)
+    ]
+
+
+@register()
+def check_schemas(**kwargs: Any) -> list[CheckMessage]:
+    """Warn of a parameter that gets a pydantic schema's dict instead of the annotated class."""
+    return [
+        Warning(
+            f"The schema of {job.name} makes {name!r} a dict, but its annotation is a class.",
+            hint="Annotate it as a dict, or remove schema= and pass instances.",
+            id="pgjobs.W014",
+        )
+        for job in (registry if has_cron_in_tasks_modules() else registry.peek_definitions())
+        if hasattr(job.schema, "model_dump") and not job.chunk
+        for name in job.signature.parameters
+        if any(not issubclass(one, Enum) for one in classes_in(annotation_of(job.function, name)))
     ]
 
 

@@ -15,8 +15,11 @@ from ..exceptions import InvalidHandler, InvalidPayload
 from ..parsing import convert_durations, make_plain, plain
 from ..parsing.suggestions import suggest
 from ..store.enqueue import KeyPolicy
+from .arguments.codec import Typed, untagged
+from .arguments.objects import classes_in, rebuild, to_data, to_storable, without_values
 from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
+    annotation_of,
     check_function,
     check_signature,
     context_parameter_of,
@@ -229,13 +232,28 @@ class JobDefinition:
         """
         if self.upcast is None or version >= self.payload_version:
             return arguments
+        plain = {name for name, value in arguments.items() if not isinstance(value, Typed)}
+        if has_typed := len(plain) < len(arguments):
+            arguments = {name: untagged(value) for name, value in arguments.items()}
         upcasted = self.upcast(arguments, version)
         if not isinstance(upcasted, dict):
             raise InvalidHandler(
                 f"The upcast function of {self.name!r} must return a dict of arguments, "
                 f"not {upcasted!r}."
             )
+        # It may have renamed an argument that is to be rebuilt.
+        for name in upcasted.keys() - plain if has_typed else ():
+            if classes_in(annotation_of(cast(Any, self.schema or self.function), name)):
+                upcasted[name] = Typed(to_data(upcasted[name]))
         return upcasted
+
+    def storable(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Replace models, dataclasses and enum members with data, or raise InvalidPayload."""
+        return {k: to_storable(self.schema or self.function, k, v) for k, v in arguments.items()}
+
+    def rebuilt(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Reverse ``storable``, or raise InvalidPayload if the data no longer fits."""
+        return {k: rebuild(self.schema or self.function, k, v) for k, v in arguments.items()}
 
     def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the arguments by name, validated against the signature and the schema.
@@ -264,17 +282,18 @@ class JobDefinition:
         The schema has already converted those. An unchanged one is kept if each pass of the schema
         changes it again, like a conversion from dollars to cents.
         """
-        valid = self.bind((), arguments)
+        same = {name for name, value in arguments.items() if stored.get(name, ...) == value}
+        valid = self.bind((), arguments := self.rebuilt(arguments))
         kept = {
             name: value
             for name, value in arguments.items()
-            if name in stored and stored[name] == value and valid.get(name, value) != value
+            if name in same and valid.get(name, value) != value
         }
         if kept:
             with suppress(InvalidPayload):
                 twice = self.bind((), valid)
                 kept = {name: kept[name] for name in kept if twice.get(name) != valid[name]}
-        return valid | kept
+        return self.storable(valid | kept)
 
     def find_argument_error(self, arguments: dict[str, Any]) -> InvalidPayload | None:
         """Return the error for keyword arguments that the handler does not accept, or None."""
@@ -349,7 +368,7 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
         dumped: dict[str, Any] = schema.model_validate(arguments, **options).model_dump()
     except (TypeError, ValueError) as error:
         raise InvalidPayload(
-            f"The arguments of {name} do not satisfy {schema.__name__}: {_without_values(error)}"
+            f"The arguments of {name} do not satisfy {schema.__name__}: {without_values(error)}"
         ) from None
     return dumped
 
@@ -358,14 +377,6 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
 def _validates_by_name(schema: Any) -> bool:
     """Return whether a model has this option of pydantic 2.11."""
     return "by_name" in read_signature(schema.model_validate).parameters
-
-
-def _without_values(error: Exception) -> str:
-    """Return a validation error's message without the argument values that pydantic quotes."""
-    if not hasattr(error, "errors"):
-        return str(error)
-    details = error.errors(include_url=False, include_context=False, include_input=False)
-    return "; ".join(f"{'.'.join(map(str, one['loc']))}: {one['msg']}" for one in details)
 
 
 def _reject(definition: JobDefinition, problems: list[str]) -> None:

@@ -16,6 +16,7 @@ from ..parsing.suggestions import nearest
 from ..store.breakers import DeclaredBreaker
 from ..store.gates.admission import DeclaredLimit
 from ..store.gates.hooks import DeclaredHook
+from .arguments.old_workers import GUARD_NAME
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
 from .import_paths import find_copies
@@ -273,7 +274,7 @@ class Registry:
             else DeclaredHook(
                 job_name=name,
                 hook_name=job.on_failure.name,
-                arguments=job.on_failure.parameters,
+                arguments=(names := job.on_failure.parameters) and (*names, GUARD_NAME),
                 queue=job.on_failure.queue or queue,
                 priority=job.on_failure.priority,
                 max_attempts=job.on_failure.max_attempts or max_attempts,

@@ -17,7 +17,7 @@ from ..definitions.arguments.files import offload
 from ..definitions.arguments.payloads import encode_payload
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
-from ..exceptions import PayloadNotStored, StorageUnavailable
+from ..exceptions import InvalidPayload, PayloadNotStored, StorageUnavailable
 from ..schema.job_columns import DECLARED, fields_of
 from ..store.enqueue import (
     InsertedJob,
@@ -69,12 +69,13 @@ def new_job(
         PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
-    if conf.payload_storage is None and not (definition.is_foreign or definition.large_payload):
-        payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
-    else:
-        payload = encode_payload(
-            arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
-        )
+    is_big = conf.payload_storage is not None or definition.is_foreign or definition.large_payload
+    setting = "MAX_STORED_PAYLOAD_BYTES" if is_big else "MAX_PAYLOAD_BYTES"
+    limit = conf.max_stored_payload_bytes if is_big else conf.max_payload_bytes
+    try:
+        payload = encode_payload(arguments, max_bytes=limit, setting=setting)
+    except InvalidPayload:
+        payload = encode_payload(definition.storable(arguments), max_bytes=limit, setting=setting)
     tenant = default_tenant() if options.tenant is None else options.tenant
     # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(

@@ -381,5 +381,5 @@ def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
             f"find() takes the unique_by arguments of {definition.name}, which are "
             f"{list(definition.unique_by)}, not {list(arguments)}."
         )
-    limit = get_settings().max_stored_payload_bytes
-    return definition.unique_key_of(encode_payload(arguments, max_bytes=limit))
+    limit, stored = get_settings().max_stored_payload_bytes, definition.storable(arguments)
+    return definition.unique_key_of(encode_payload(stored, max_bytes=limit))

@@ -47,7 +47,8 @@ def enqueued(job: JobRequest[...] | str) -> list[dict[str, Any]]:
     Raises:
         UnknownJob: No job with that name is registered.
     """
-    return [stored_arguments(row) for row in _unfinished(_request(job))]
+    request = _request(job)
+    return [request.definition.rebuilt(stored_arguments(row)) for row in _unfinished(request)]
 
 
 def assert_enqueued(job: JobRequest[...] | str, /, *args: Any, **kwargs: Any) -> None:
@@ -140,7 +141,7 @@ def _is_enqueued(request: JobRequest[...], wanted: Mapping[str, Any]) -> bool:
     return any(
         found == converted
         or all(name in found and found[name] == value for name, value in wanted.items())
-        for found in map(stored_arguments, _unfinished(request))
+        for found in enqueued(request)
     )
 
 

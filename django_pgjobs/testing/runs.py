@@ -18,7 +18,7 @@ from ..definitions.attempts.errors import BETWEEN
 from ..definitions.attempts.results import read_result
 from ..definitions.registry import registry
 from ..definitions.steps.journal import Journal
-from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
+from ..exceptions import AttemptError, InvalidPayload, LeaseLost, StorageUnavailable, UnknownJob
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..parsing.errors import shorten
@@ -247,7 +247,8 @@ def _run_of(attempt: Attempt, outcome: Outcome, error: BaseException | None = No
         arguments = read_arguments(
             job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
         )
-    except AttemptError:
+        arguments = attempt.definition.rebuilt(arguments) if attempt.definition else arguments
+    except (AttemptError, InvalidPayload):
         # The attempt's own error already reports this.
         arguments = {}
     return JobRun(

@@ -64,7 +64,7 @@ class ArgumentsForm(forms.Form):
                     self.add_error(name, error)
         if not self.errors:
             try:
-                self.definition.bind((), arguments)
+                self.definition.bind((), self.definition.rebuilt(arguments))
             except InvalidPayload as error:
                 raise forms.ValidationError(str(error)) from None
         return {"arguments": arguments}

@@ -19,6 +19,7 @@ from ...celery.display import as_text, readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_connection, get_settings
 from ...definitions.arguments.code import code_of
+from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import stored_arguments
 from ...definitions.arguments.files import files_of
 from ...definitions.arguments.masking import mask, mask_arguments
@@ -380,7 +381,8 @@ def _code_of(job: ActiveJob | CompletedJob, arguments: dict[str, Any]) -> str | 
         options = options_of_copy(job)
     except UndecodablePayload:
         return None
-    if mask_arguments(job.job_name, arguments) != arguments or mask(options) != options:
+    is_plain = Typed not in map(type, arguments.values()) and mask(options) == options
+    if not is_plain or mask_arguments(job.job_name, arguments) != arguments:
         return None
     return code_of(job.job_name, registry.load(job.job_name), arguments, **options)
 

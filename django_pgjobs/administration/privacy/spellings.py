@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID
 
-from ...definitions.arguments.codec import ARRAY_TAGS, split_tag
+from ...definitions.arguments.codec import ARRAY_TAGS, TYPED, split_tag, untagged
 from ...definitions.arguments.payloads import decode_stored, encode_value
 from ...exceptions import UndecodablePayload
 from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
@@ -37,6 +37,7 @@ class Spellings:
         if isinstance(value, list | tuple | set | frozenset):
             _, items = split_tag(self.stored[0])
             self.stored = [items, *({tag: items} for tag in ARRAY_TAGS)]
+        self.stored += [{TYPED: one} for one in self.stored]
         self._keys = {_key_of(value), _key_of(str(value))}
         if isinstance(value, str):
             self._keys.update(map(_key_of, _read(value)))
@@ -46,7 +47,7 @@ class Spellings:
     def matches(self, stored: Any) -> bool:
         """Return whether an argument, as it is stored, has this value."""
         try:
-            return _key_of(decode_stored(stored)) in self._keys
+            return _key_of(untagged(decode_stored(stored))) in self._keys
         except UndecodablePayload:
             return False
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -30,6 +31,7 @@ _MAX_INT_BITS: Final = 14_000
 _FOLD: Final = "[fold=1]"
 
 UNKEPT: Final = "$unkept"
+TYPED: Final = "$typed"
 
 TUPLE: Final = "$tuple"
 SET: Final = "$set"
@@ -43,11 +45,24 @@ COLLECTION_TAGS: Final = (*ARRAY_TAGS, INT_KEYS)
 #: In a dict with integer keys, a string key that matches this gets one more apostrophe.
 _NUMERIC: Final = re.compile("'*-?[0-9]+")
 
-_HINTS: Final[dict[type, str]] = {
-    bytes: "Pass a string instead, such as base64.",
-}
+_HINTS: Final[dict[type, str]] = {bytes: "Pass a string instead, such as base64."}
+_ANNOTATE: Final = "A dataclass, enum or pydantic model needs an annotation, imported at run time."
 
 Path = tuple[Any, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Typed:
+    """The data of an argument that is to be rebuilt from its annotation. See ``objects``."""
+
+    data: Any
+
+    def __repr__(self) -> str:
+        return repr(self.data)
+
+
+def untagged(value: Any) -> Any:
+    return value.data if isinstance(value, Typed) else value
 
 
 def to_json(value: Any, path: Path) -> Any:
@@ -159,7 +174,7 @@ def _encode_member(value: Enum, path: Path) -> Any:
     # Otherwise a handler that compares the argument with the member would never find it equal.
     if value != value.value:
         member = f"{type(value).__name__}.{value.name}"
-        raise _invalid(path, f"is the enum member {member}. Pass its value.")
+        raise _invalid(path, f"is the enum member {member}. Pass its value. {_ANNOTATE}")
     return to_json(value.value, path)
 
 
@@ -210,6 +225,7 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
     timedelta: lambda value, path: {"$timedelta": [value.days, value.seconds, value.microseconds]},
     Decimal: _encode_decimal,
     UUID: lambda value, path: {"$uuid": str(value)},
+    Typed: lambda value, path: {TYPED: to_json(value.data, path)},
 }
 
 
@@ -240,7 +256,7 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     for base, encoder in _ENCODERS.items():
         if isinstance(value, base):
             return encoder
-    hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")
+    hint = _HINTS.get(type(value), f"Pass plain data, or a row's primary key. {_ANNOTATE}")
     raise _invalid(path, f"is a {type(value).__name__}, which cannot be stored. {hint}")
 
 
@@ -315,6 +331,7 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     "$timedelta": lambda parts: timedelta(*parts),
     "$decimal": Decimal,
     "$uuid": UUID,
+    TYPED: lambda data: Typed(from_json(data)),
     "$dict": lambda items: {key: from_json(item) for key, item in items.items()},
     TUPLE: lambda items: tuple(_decode_items(items)),
     SET: lambda items: set(_decode_items(items)),

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from ..registry import registry
+from .codec import Typed
 from .secret_values import SECRET_IN_TEXT, find_suspect
 
 REDACTED: Final = "[redacted]"
@@ -35,6 +36,8 @@ def name_positions(args: Sequence[Any], parameters: Sequence[str]) -> dict[str, 
 def mask(value: Any, name: object = "") -> Any:
     """Return a copy of plain data in which each string that looks like a secret is replaced."""
     try:
+        if isinstance(value, Typed):
+            return Typed(mask(value.data, name))
         if isinstance(value, dict):
             return {key: mask(item, key) for key, item in value.items()}
         if type(value) in {list, tuple, set, frozenset}:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Callable
-from typing import Any, Final
+from functools import lru_cache
+from types import SimpleNamespace
+from typing import Any, Final, get_type_hints
 
 from ...exceptions import InvalidHandler
 
@@ -25,6 +27,22 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(function, **options)
 
 
+@lru_cache(1024)
+def annotation_of(function: Callable[..., Any], name: str) -> Any:
+    """Return the annotation of an argument, or None if it is unknown or can't be resolved."""
+    parameters = read_signature(function).parameters
+    others = (one for one in parameters.values() if one.kind is one.VAR_KEYWORD)
+    try:
+        parameter = parameters.get(name) or next(others)
+        holder = SimpleNamespace(__annotations__={name: parameter.annotation})
+        module = vars(sys.modules[function.__module__])
+        names = getattr(inspect.unwrap(function), "__globals__", module)
+        return get_type_hints(holder, names)[name]
+    except Exception:
+        # An annotation may use a name imported only for type checking, or run code that raises.
+        return None
+
+
 def check_function(name: str, function: Callable[..., Any]) -> None:
     """Raise InvalidHandler if the function cannot be a handler."""
     if not inspect.isfunction(function) or function.__name__ == "<lambda>":
@@ -37,16 +55,12 @@ def check_function(name: str, function: Callable[..., Any]) -> None:
             f"Invalid job {name!r}: a handler must not be a generator; its body would never run."
         )
     first = next(iter(read_signature(function).parameters), None)
-    if first in {"self", "cls"} and _is_in_class(function):
+    scope = function.__qualname__.rpartition(".")[0]
+    if first in {"self", "cls"} and scope and not scope.endswith("<locals>"):
         raise InvalidHandler(
             f"Invalid job {name!r}: a handler must not be a method, because the worker has no "
             "instance to call it on. Use a module-level function."
         )
-
-
-def _is_in_class(function: Callable[..., Any]) -> bool:
-    scope = function.__qualname__.rpartition(".")[0]
-    return bool(scope) and not scope.endswith("<locals>")
 
 
 def context_parameter_of(signature: inspect.Signature) -> str | None:

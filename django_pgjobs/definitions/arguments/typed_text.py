@@ -6,18 +6,16 @@ the type of the current value or the default is used. Without these, valid JSON 
 
 from __future__ import annotations
 
-import inspect
 import json
 import math
 import re
-import sys
 import types
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from enum import Enum
-from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
+from enum import Enum, EnumType
+from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
 from uuid import UUID
 
 from django.conf import settings
@@ -27,9 +25,10 @@ from ... import parsing
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
+from .codec import TYPED, Typed, untagged
 from .old_workers import needs_guard
 from .payloads import decode_stored, encode_value
-from .signatures import read_signature
+from .signatures import annotation_of, read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
@@ -55,6 +54,7 @@ def _keep_digits(text: str) -> float:
 
 def text_of(value: Any) -> str:
     """Format a value as a user would type it."""
+    value = untagged(value)
     if isinstance(value, str):
         return value
     if isinstance(value, datetime | date | time):
@@ -72,12 +72,14 @@ def display(value: Any) -> str:
 
 def read_argument(function: Callable[..., Any], name: str, text: str, current: Any = None) -> Any:
     """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
-    options = _options_of(_annotation_of(function, name))
+    if isinstance(current, Typed):
+        return Typed(read_argument(function, name, text, current.data))
+    options = _options_of(annotation_of(function, name))
     if not options:
         parameter = read_signature(function).parameters.get(name)
         kind = type(parameter.default if parameter and current is None else current)
         options = _options_of(kind)
-    if not options:
+    if not options or text.startswith(f'{{"{TYPED}"'):
         return _guess(text)
     if type(current) in options and len(options) > 1:
         options.sort(key=lambda option: option is not type(current))
@@ -95,27 +97,10 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
     arguments = {}
     for name, value in values.items():
         try:
-            arguments[name] = _convert(value, _annotation_of(function, name))
+            arguments[name] = _convert(value, annotation_of(function, name))
         except ParseError as error:
             raise ParseError("%(value)s: %(cause)s", name, cause=error) from None
     return arguments
-
-
-def _annotation_of(function: Callable[..., Any], name: str) -> Any:
-    parameters = read_signature(function).parameters
-    others = (one for one in parameters.values() if one.kind is one.VAR_KEYWORD)
-    parameter = parameters.get(name) or next(others, None)
-    if parameter is None:
-        return None
-    holder = types.SimpleNamespace(__annotations__={name: parameter.annotation})
-    try:
-        module = vars(sys.modules[function.__module__])
-        return get_type_hints(holder, getattr(inspect.unwrap(function), "__globals__", module))[
-            name
-        ]
-    except Exception:
-        # An annotation may use a name imported only for type checking, or run code that raises.
-        return None
 
 
 def _options_of(annotation: Any) -> list[Any]:
@@ -131,18 +116,14 @@ def _options_of(annotation: Any) -> list[Any]:
         nested = [[one] if one is types.NoneType else _options_of(one) for one in members]
         return [one for options in nested for one in options] if all(nested) else []
     kind = origin or annotation
-    is_known = kind in (*_READERS, *_LISTS, dict, Mapping, Literal) or _is_enum(kind)
+    is_known = kind in (*_READERS, *_LISTS, dict, Mapping, Literal) or isinstance(kind, EnumType)
     return [annotation] if is_known else []
-
-
-def _is_enum(kind: Any) -> bool:
-    return isinstance(kind, type) and issubclass(kind, Enum)
 
 
 def _convert(value: Any, annotation: Any) -> Any:
     options = _options_of(annotation)
     # A parameter with a default of None often lacks "| None".
-    return _read(value, options) if options and value is not None else value
+    return _read(value, options) if options and not isinstance(value, Typed | None) else value
 
 
 def _read(value: Any, options: list[Any]) -> Any:
@@ -168,8 +149,8 @@ def _read_as(value: Any, annotation: Any) -> Any:
         return _READERS[kind](Decimal(value.text))
     if kind in _READERS:
         return _READERS[kind](value)
-    if kind is Literal or _is_enum(kind):
-        return _choose(value, members or tuple(kind))
+    if kind is Literal or isinstance(kind, EnumType):
+        return _choose(value, members or tuple(annotation))
     member = members[-1] if members else None
     if kind in _LISTS:
         items = _split(value, member) if isinstance(value, str) else value

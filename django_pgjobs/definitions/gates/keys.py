@@ -13,7 +13,8 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...exceptions import InvalidPayload, UndecodablePayload
-from ..arguments.codec import FROZENSET, INT_KEYS, SET, TUPLE, split_tag
+from ..arguments.codec import FROZENSET, INT_KEYS, SET, TUPLE, TYPED, split_tag
+from ..arguments.objects import to_data
 from ..arguments.payloads import decode_stored, encode_value
 
 #: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
@@ -43,7 +44,8 @@ def canonical(encoded: Any) -> Any:
     The same id may be a string in a request and an int or a UUID in a model. Equal numbers and
     equal datetimes also have several representations.
     """
-    match value := decoded(encoded):
+    tag, content = split_tag(encoded)
+    match value := decoded(encoded := content if tag == TYPED else encoded):
         case str() if _ID.fullmatch(value):
             return int(value)
         case UUID():
@@ -136,5 +138,5 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
             )
         default = parameters[name].default if name in parameters else None
         is_given = default is not inspect.Parameter.empty
-        defaults[name] = json.loads(encode_value(default, name)) if is_given else None
+        defaults[name] = json.loads(encode_value(to_data(default), name)) if is_given else None
     return defaults

@@ -165,7 +165,8 @@ def declared(
             f"not {describe_invalid_arguments(arguments)}."
         )
     try:
-        payload = encode_payload(definition.bind((), dict(arguments)), max_bytes=max_payload_bytes)
+        bound = definition.storable(definition.bind((), dict(arguments)))
+        payload = encode_payload(bound, max_bytes=max_payload_bytes)
     except InvalidPayload as error:
         raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error
     options = dataclasses.replace(

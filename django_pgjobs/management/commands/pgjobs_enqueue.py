@@ -16,7 +16,7 @@ from ...administration.operations.enqueueing import enqueue_job
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
-from ...exceptions import UndecodablePayload
+from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError, short_repr
 from ..arguments import add_reason_option, future, integer, tenant
 from ..interaction import shell_user
@@ -106,8 +106,8 @@ def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
     arguments: dict[str, Any] = {}
     for item in given:
         try:
-            read = _read(definition, item)
-        except (ParseError, UndecodablePayload) as error:
+            definition.rebuilt(read := _read(definition, item))
+        except (InvalidPayload, ParseError, UndecodablePayload) as error:
             raise CommandError(f"Invalid arguments for {definition.name}: {error}") from None
         for name in read.keys() & arguments.keys():
             raise CommandError(f"The argument {name!r} was given more than once.")

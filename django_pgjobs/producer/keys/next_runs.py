@@ -22,6 +22,7 @@ from django.db.models import Manager, Model, QuerySet
 from django.dispatch import Signal
 
 from ...conf import get_settings
+from ...definitions.arguments.objects import to_data
 from ...definitions.arguments.payloads import encode, encode_payload
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import running_job
@@ -129,8 +130,8 @@ def _differ(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     limit = get_settings().max_stored_payload_bytes
     try:
         first, second = (
-            json.loads(encode_payload({name: one.get(name) for name in new}, max_bytes=limit))
-            for one in (new, old)
+            json.loads(encode_payload(to_data(one), max_bytes=limit))
+            for one in (dict(new), {name: old.get(name) for name in new})
         )
     except InvalidPayload:
         # Middleware has changed them.

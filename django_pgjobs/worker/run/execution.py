@@ -28,6 +28,7 @@ from asgiref.sync import sync_to_async
 from django.db import Error, connections
 
 from ... import signals
+from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
 from ...definitions.attempts.chunks import ChunkedJob
@@ -335,7 +336,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
 
     Raises:
         NewerPayload: The arguments were enqueued by a newer version of the code.
-        UndecodablePayload: The arguments cannot be decoded.
+        UndecodablePayload, InvalidPayload: The arguments cannot be decoded, or rebuilt.
         EncryptionKeyMissing: This process doesn't have the key that encrypted them.
         StorageUnavailable: Their files cannot be read right now.
     """
@@ -348,7 +349,9 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     arguments = read_arguments(
         job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
     )
-    attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
+    attempt.context.arguments = arguments = definition.upcasted(arguments, job.payload_version)
+    if Typed in map(type, arguments.values()):
+        attempt.context.arguments = definition.rebuilt(arguments)
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1

@@ -16,6 +16,7 @@ from inspect import unwrap
 from typing import Final
 
 from ....conf import LONGEST_DURATION
+from ....definitions.arguments.codec import Typed
 from ....definitions.attempts.context import is_final_error, log_to_store
 from ....definitions.attempts.errors import (
     MAX_MESSAGE,
@@ -179,8 +180,9 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
     if (definition := attempt.definition) is None:
         return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
-    if isinstance(error, TypeError):
-        mismatch = definition.find_argument_error(attempt.context.arguments)
+    is_unbuilt = Typed in map(type, (arguments := attempt.context.arguments).values())
+    if is_unbuilt or isinstance(error, TypeError):
+        mismatch = error if is_unbuilt else definition.find_argument_error(arguments)
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
             message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
