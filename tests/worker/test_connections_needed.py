@@ -71,7 +71,7 @@ def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, 
     ],
 )
 def test_the_doctor_and_the_worker_agree_on_a_pool_size(
-    settings, monkeypatch, chosen, size, spare, is_enough
+    settings, monkeypatch, *, chosen, size, spare, is_enough
 ):
     settings.PGJOBS = {"FAIR_NAMES": True, **chosen}
     jobs = declaring(is_async=True)
