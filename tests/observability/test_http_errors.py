@@ -50,3 +50,13 @@ def test_a_mute_covers_one_status_code_and_an_older_one_all(connection, name):
 
     unmute_error(bad_input)
     assert len(problems_of(connection)) == 2
+
+
+def test_a_mute_from_before_the_job_name_counted_still_applies(connection):
+    set_up_site(connection)
+    for status in (400, 401):
+        factories.dead_job(fingerprint=fingerprint_of(error("ApiError", status=status), "export"))
+
+    mute_error(fingerprint_of(error("ApiError", status=400)))
+
+    assert ["401" in one.text for one in problems_of(connection)] == [True]

@@ -188,3 +188,11 @@ def test_the_reference_lists_every_reason():
     page = (DOCS / "reference/states.md").read_text().partition("## Why a job ended")[2]
 
     assert [reason for reason in EndReason if f"| `{reason}` |" not in page] == []
+
+
+def test_interrupted_jobs_are_grouped_by_name():
+    for name in ("mail", "mail", "export"):
+        job = factories.running_job(job_name=name, max_attempts=1)
+        calls.end(connection, job, Outcome.RELEASED, has_started=True)
+
+    assert len({job.fingerprint for job in CompletedJob.objects.all()}) == 2

@@ -233,3 +233,16 @@ def test_a_job_that_stalls_during_a_drain_is_not_excused(connection, silence, is
 
     assert ActiveJob.objects.get().attempt == (0 if is_excused else 1)
     assert ("killed while stopping" in JobAttempt.objects.get().error_message) == is_excused
+
+
+def test_the_jobs_of_a_worker_killed_while_stopping_are_grouped_by_name(connection):
+    second, now = timedelta(seconds=1), factories.server_now()
+    factories.JobWorkerFactory(worker_id=factories.WORKER, hostname="a", pid=1, is_stopping=True)
+    connection.execute("UPDATE job_workers SET heartbeat_at = %s", [now - 60 * second])
+    for name in ("mail", "mail", "export"):
+        factories.running_job(job_name=name, lease_expires=now - second)
+
+    Reaper(lease=30 * second, interval=second, **calls.BACKOFF)._reap(connection, now, 9)
+
+    attempts = JobAttempt.objects.filter(error_message__contains="killed while stopping")
+    assert len({one.fingerprint for one in attempts}) == 2

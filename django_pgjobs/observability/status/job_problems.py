@@ -311,7 +311,7 @@ def advice_on_refusal(error_class: str | None) -> str:
     """Say how to fix jobs that workers requeue, unless deploying their code is the fix."""
     return {
         exceptions.InvalidPayload.__name__: _(
-            "If an argument was renamed or removed, raise the job's payload_version and convert "
+            "If the job's arguments have changed, raise its payload_version and convert "
             "the stored arguments with upcast. If the workers run older code, restart them. The "
             "jobs then continue within ten minutes."
         ),

@@ -186,7 +186,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
             message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
-            log(logging.WARNING, message, mismatch, job_id)
+            log(logging.WARNING, message, str(mismatch).replace("\n", " "), job_id)
             ending = _postponed(attempt, class_path(mismatch), str(mismatch))
             return replace(ending, has_started=False)
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
