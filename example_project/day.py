@@ -48,8 +48,8 @@ class Day:
     def start(self) -> None:
         """Enqueue jobs that wait for different reasons, and pause one queue."""
         with connection.cursor() as cursor:
-            # The charts cover an hour, but the shop has only just opened.
-            cursor.execute((DATA / "last_hour.sql").read_text())
+            # The charts cover a day, but the shop has only just opened.
+            cursor.execute((DATA / "last_day.sql").read_text())
         set_target("reviews", timedelta(seconds=5))
         pause("reviews", reason="The new template is not ready yet.")
         orders = [self._place_order() for _ in range(_REVIEWS)]

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 #: Each page's URL relative to the admin, or text that selects its link on another page.
 PAGES: Final = {
     "overview": ("",),
+    "overview-day": ("?span=day",),
     "queues": ("queueconfig/",),
     "queue": ("queueconfig/", "#pgjobs tbody th a"),
     "jobs": ("activejob/",),
@@ -38,6 +39,7 @@ PAGES: Final = {
     },
     "confirm-redrive": ("completedjob/redrive/?status=dead",),
     "confirm-cancel": ("activejob/cancel/?status=pending",),
+    "job-name": ("activejob/names/", "#pgjobs tbody th a"),
     "errors": ("jobattempt/errors/",),
     "attempts": ("jobattempt/",),
     "tenants": ("tenantconfig/",),

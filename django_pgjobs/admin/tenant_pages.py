@@ -60,9 +60,8 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_tenants(tenants: frozenset[int] | None, pager: Pager) -> list[TenantRow]:
-    return list_tenants(
-        get_connection(), get_settings(), tenants, skipped=pager.skipped, with_blocked=True
-    )
+    site = get_connection(), get_settings()
+    return list_tenants(*site, tenants, skipped=pager.skipped, with_blocked=True, waiting=1_000)
 
 
 def _line_of(request: HttpRequest, row: TenantRow) -> TenantLine:

@@ -9,6 +9,7 @@ from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
 from ..fields import IntervalField, TextListField
+from ..schema.gate_names import gate_label
 from .manager import AliasManager
 
 
@@ -84,6 +85,11 @@ class Breaker(models.Model):
 
     def __str__(self) -> str:
         return self.name
+
+    @property
+    def label(self) -> str:
+        """The name as pages and messages show it."""
+        return gate_label(self.name)
 
 
 class JobBatch(models.Model):

@@ -51,3 +51,11 @@ def split_gate(gate: str) -> tuple[str, str]:
     """Return the prefix of a gate, and what follows it."""
     kind, space, subject = gate.partition(" ")
     return kind + space, subject
+
+
+def gate_label(name: str | None) -> str:
+    """Write a gate or a breaker for people: ``api/"shop","a.com"`` is ``api (shop, a.com)``."""
+    declared, _slash, key = (name or "").partition("/")
+    shown = key.removesuffix(",null").replace('"', "").replace(",", ", ")
+    is_json = '"' in key and not declared.startswith(GROUP)
+    return f"{declared} ({shown})" if is_json else name or ""

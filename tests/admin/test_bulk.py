@@ -86,7 +86,7 @@ def test_only_the_confirmed_jobs_are_redriven_and_progress_is_shown(operator):
     ("status", "actions"),
     [
         ("running", ["cancel"]),
-        ("failed", ["cancel", "reschedule", "purge"]),
+        ("failed", ["reschedule", "cancel", "purge"]),
         ("completed", []),
         ("dead", ["redrive", "purge"]),
     ],

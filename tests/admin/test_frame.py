@@ -7,7 +7,10 @@ import re
 import pytest
 from django.urls import reverse
 
+from django_pgjobs import enqueue_batch
+from django_pgjobs.models import Quota
 from tests import factories
+from tests.app.jobs import noop
 
 from .conftest import MODELS, url
 
@@ -31,12 +34,35 @@ def text_of(response):
 def test_only_tabs_that_the_user_may_view_are_shown(client_of, viewer):
     path = reverse("admin:app_list", args=["django_pgjobs"])
 
+    factories.LimitFactory()
     everything, current = tabs_of(viewer.get(path))
     few, _ = tabs_of(client_of("view_jobworker", "change_limit").get(path))
 
     assert everything[:4] == ["Overview", "Jobs", "Job names", "Errors"]
     assert current == ["Overview"]
     assert few == ["Overview", "Workers", "Limits"]
+
+
+@pytest.mark.parametrize(
+    ("tab", "model", "use"),
+    [
+        ("Schedules", "cronschedule", factories.CronScheduleFactory),
+        ("Limits", "limit", factories.LimitFactory),
+        ("Limits", "limit", factories.BreakerFactory),
+        ("Limits", "limit", lambda: Quota.objects.create(tenant_id=0, max_backlog=5)),
+        ("Limits", "limit", lambda: noop.using(group="a").enqueue()),
+        ("Batches", "jobbatch", lambda: enqueue_batch([noop.prepare()])),
+    ],
+    ids=["schedule", "limit", "breaker", "quota", "group", "batch"],
+)
+def test_a_tab_is_hidden_until_its_feature_is_used(viewer, tab, model, use):
+    before, _ = tabs_of(viewer.get(url("jobworker")))
+    assert tab not in before
+    assert tabs_of(viewer.get(url(model)))[1] == [tab]
+
+    use()
+
+    assert set(tabs_of(viewer.get(url("jobworker")))[0]) == {*before, tab}
 
 
 @pytest.mark.slow

@@ -14,10 +14,11 @@ from django.db.models import Count, F
 from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.common.lists import ListPage
 from django_pgjobs.admin.jobs import counts, list_page
+from django_pgjobs.admin.jobs.lists import BY_STATUS, MEANINGS
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import factories
 
-from .conftest import MODELS, url
+from .conftest import MODELS, agree, url
 
 pytestmark = pytest.mark.django_db
 
@@ -89,11 +90,41 @@ def test_each_state_has_a_tab_with_a_count_and_a_list(viewer):
     jobs = one_of_each()
     tabs = viewer.get(JOBS).context["tabs"]
 
-    assert [tab.count for tab in tabs] == [None, *"1111110111"]
+    assert [tab.count for tab in tabs] == [None, *"111111111"]
     for tab in (tab for tab in tabs if tab.count == "1"):
         response = viewer.get(JOBS + tab.url)
         assert ids(response) == [jobs[tab.url.removeprefix("?status=")].pk]
         assert [one.label for one in response.context["tabs"] if one.is_current] == [tab.label]
+
+
+def test_a_rare_state_has_a_tab_only_while_it_has_jobs_or_is_open(viewer):
+    def labels(**query):
+        return [tab.label for tab in viewer.get(JOBS, query).context["tabs"]]
+
+    assert labels() == ["All", "Running", "Pending", "Retrying", "Completed", "Dead"]
+    assert "Blocked" in labels(status="blocked")
+    factories.scheduled_job()
+    assert "Scheduled" in labels()
+
+
+def test_each_state_is_explained_on_its_list_and_its_badge(viewer):
+    factories.pending_job()
+
+    for state in BY_STATUS:
+        assert f">{MEANINGS[state]}</p>" in viewer.get(JOBS, {"status": state}).text
+    assert f'pg-pending" title="{MEANINGS["pending"]}"' in viewer.get(JOBS).text
+
+
+def test_the_retrying_list_offers_to_retry_all(operator):
+    job, later = factories.failed_job(), factories.scheduled_job()
+    listed = operator.get(JOBS, {"status": "failed"})
+    button = listed.context["acts"][0]
+    assert button.label_of_all == "Retry all 1…"
+
+    agree(operator, operator.get(button.address_of_all))
+
+    due = ActiveJob.objects.filter(scheduled_at__lte=factories.server_now())
+    assert [one.pk for one in due.filter(pk__in=[job.pk, later.pk])] == [job.pk]
 
 
 def test_the_all_tab_shows_jobs_of_both_tables_with_their_details(viewer):

@@ -157,7 +157,8 @@ def test_a_week_is_kept_in_few_rows(viewer):
 
     week = viewer.get(path("name") + "&span=week").context
     assert JobPeriod.objects.count() == 3
-    assert (week["total"], week["busiest"]) == (Figures(2_400, 24, 0, 2_400_000_000), 1_200)
+    assert week["total"] == Figures(2_400, 24, 0, 2_400_000_000)
+    assert sum("1,200 completed" in bar[0] for bar in week["counts_chart"].bars) == 2
     assert (week["releases"][0].first_seen, week["marks"].count("M")) == (times[15], 1)
     assert not viewer.get(path("name")).context["marks"]
 
@@ -181,13 +182,13 @@ def test_merging_skips_locked_rows(conninfo):
     assert JobPeriod.objects.get(completed=200).job_name == "free"
 
 
-def test_the_peak_includes_failures(viewer, ran):
+def test_the_charts_include_failures(viewer, ran):
     ran("1", 1, completed=2, failed=126)
     count_minute(connection, [MinuteCount("default", completed=2, failed=100, dead=26)])
     connection.cursor().execute("UPDATE queue_minutes SET minute = minute - interval '5 min'")
 
     for page in (path("name"), url("queueconfig", "change", "default")):
-        assert "Peak: 126." in viewer.get(page).text
+        assert "2 completed, 126 failed" in viewer.get(page).text
 
 
 @pytest.mark.slow

@@ -43,7 +43,7 @@ def ids_of(page):
 
 def counts_of(page):
     counts = {tab.label: tab.count for tab in page.context["tabs"]}
-    return counts["Waiting"], counts["Snoozed"]
+    return counts.get("Waiting", "0"), counts.get("Snoozed", "0")
 
 
 def test_waiting_workflows_are_listed_apart_from_snoozed_jobs(admin_client, start):

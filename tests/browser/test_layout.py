@@ -61,3 +61,13 @@ def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch)
     page = visitor.open("/admin/")
 
     expect(page.locator(f"th a[href='{pages['overview']}']")).to_contain_text("problems")
+
+
+@pytest.mark.slow
+def test_the_first_job_is_on_the_first_screen_of_a_phone(visitor, pages):
+    page = visitor.open(pages["jobs failed"], width=390)
+
+    ours, job = (page.locator(one).first.bounding_box() for one in ("#pgjobs", "#jobs tbody a"))
+
+    # A phone's browser shows about 660 pixels, and Django's header takes 160.
+    assert job["y"] + job["height"] - ours["y"] < 500

@@ -280,7 +280,7 @@ class TestFailingJobs:
         (problem,) = problems_of(site)
 
         assert tree_of(site) == [("breaker", ["failing"])]
-        assert (problem.key, problem.private) == ("breaker:bank", ('"a.com"',))
+        assert (problem.key, problem.private) == ("breaker:bank", ("(a.com)",))
         assert "KeyError" in problem.detail
 
 

@@ -11,6 +11,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration.access.actors import shown
 from ...models import AuditEntry
+from ...schema.gate_names import gate_label
 from ...states import JobStatus
 
 #: The most job ids that are shown in place of a missing subject.
@@ -90,6 +91,8 @@ def sentence_of(entry: AuditEntry) -> str:
         subject = ", ".join(map(str, ids[:_IDS_SHOWN])) + (" …" if len(ids) > _IDS_SHOWN else "")
     if not subject:
         return label
+    if entry.act.endswith(" breaker"):
+        subject = gate_label(subject)
     if entry.act.removeprefix("stop to ") in _FOR_ONE_JOB:
         if subject.isdecimal():
             label = str(_FOR_ONE_JOB.get(entry.act, label))
@@ -107,7 +110,7 @@ def _describe_filter(subject: str) -> str:
         "queue": _("Queue") + f" {given.get('queue')}",
         "tenant": _("Tenant") + f" {given.get('tenant')}",
         "batch": _("Batch") + f" {given.get('batch')}",
-        "fingerprint": _("with one error"),
+        "fingerprint": _("with the same error"),
     }
     parts = [str(label) for status, label in JobStatus.choices if status == given.get("status")]
     parts += [str(text) for name, text in texts.items() if name in given]

@@ -7,14 +7,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from django.db import DatabaseError
+from django.db.models import Value
 from django.http import HttpRequest
 from django.urls import NoReverseMatch
 from django.utils.translation import gettext_lazy as _
 
 from ...administration.access.actors import may
+from ...conf import get_settings
+from ...models import Breaker, CronSchedule, JobBatch, Limit, Quota
+from ...models.internal import JobPlace
+from ...schema.gate_names import GROUP
 from .links import NO_PAGE, admin_url, is_on_site, url_of_overview
 from .shards import shard_of_page, with_shard
 from .tenancy import shows_tenants
+from .timeouts import with_timeout
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,18 +62,33 @@ _OF_NAMES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
 
 
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
-    """Yield the tabs that the user may see."""
+    """Yield the tabs that the user may see, except those of unused features."""
     overview = url_of_overview(request)
     yield ShownTab(
         _("Overview"),
         with_shard(overview, shard_of_page(request)),
         _current(request, overview, ("queueconfig",)),
     )
+    unused = _find_unused()
     for tab in TABS:
         url = _url_of(tab, request)
         if url and ("tenantconfig" not in tab.models or shows_tenants(request)):
             current = _current(request, url, tab.models, is_of_names=tab.page == "names")
-            yield ShownTab(tab.label, url, current)
+            if current or tab.models[0] not in unused:
+                yield ShownTab(tab.label, url, current)
+
+
+def _find_unused() -> set[str]:
+    """Return the first model of each tab that has nothing to show. If in doubt, it has."""
+    sets: list[Any] = [("limit", JobPlace.objects.filter(gate__startswith=GROUP))]
+    sets += [("limit", model.objects) for model in (Limit, Breaker, Quota)]
+    sets += [("cronschedule", CronSchedule.objects), ("jobbatch", JobBatch.objects)]
+    first, *others = (rows.order_by().values_list(Value(tab), flat=True)[:1] for tab, rows in sets)
+    # The pages that explain a standby or an outage have tabs too.
+    with suppress(DatabaseError):
+        used = None if get_settings().shards else with_timeout(lambda: set(first.union(*others)))
+        return set() if used is None else {tab for tab, _rows in sets} - used
+    return set()
 
 
 def tenant_url(request: HttpRequest, tenant: int) -> str:

@@ -24,7 +24,7 @@ _NAMES_AT_MOST: Final = 5
 def _open_prompt(breaker: Breaker) -> Prompt:
     effect = _("These jobs will be blocked until the breaker is closed manually: %(jobs)s.")
     return Prompt(
-        title=_("Open breaker %(name)s?") % {"name": breaker.name},
+        title=_("Open breaker %(name)s?") % {"name": breaker.label},
         paragraphs=[effect % {"jobs": ", ".join(breaker.job_names)}],
         button=_("Open breaker"),
     )
@@ -32,12 +32,12 @@ def _open_prompt(breaker: Breaker) -> Prompt:
 
 def _open(user: User, breaker: Breaker, reason: str) -> str:
     operations.open_breaker(user, breaker.pk, reason=reason)
-    return _("Breaker %(name)s is open.") % {"name": breaker.name}
+    return _("Breaker %(name)s is open.") % {"name": breaker.label}
 
 
 def _close_prompt(breaker: Breaker) -> Prompt:
     return Prompt(
-        title=_("Close breaker %(name)s?") % {"name": breaker.name},
+        title=_("Close breaker %(name)s?") % {"name": breaker.label},
         paragraphs=[
             _("All jobs that it blocks will start as fast as the workers can take them."),
             _("To test the service first, probe the breaker instead. That runs only a few jobs."),
@@ -48,7 +48,7 @@ def _close_prompt(breaker: Breaker) -> Prompt:
 
 def _close(user: User, breaker: Breaker, reason: str) -> str:
     operations.close_breaker(user, breaker.pk, reason=reason)
-    return _("Breaker %(name)s is closed.") % {"name": breaker.name}
+    return _("Breaker %(name)s is closed.") % {"name": breaker.label}
 
 
 OPEN: Final[RowConfirmation[Breaker]] = RowConfirmation(
@@ -68,7 +68,7 @@ def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> 
     names = lines[0].job_names if lines else breaker.job_names
     sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
     return {
-        "title": _("Breaker %(name)s") % {"name": breaker.name},
+        "title": _("Breaker %(name)s") % {"name": breaker.label},
         "breaker": breaker,
         "line": lines[0] if lines else None,
         "job_names": names,

@@ -62,5 +62,5 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
             except OperationError as error:
                 self.message_user(request, str(error), messages.WARNING)
             else:
-                text = _("Breaker %(name)s now lets a few jobs through.") % {"name": breaker.name}
+                text = _("Breaker %(name)s now lets a few jobs through.") % {"name": breaker.label}
                 self.message_user(request, text, messages.SUCCESS)

@@ -55,6 +55,8 @@ class Span:
         return min((time.astimezone(UTC) - since) // self.period, self.periods - 1)
 
 
+HOUR: Final = Span(timedelta(minutes=1), 60)
+
 #: The period is that of the statement add_statistics.
 DAY: Final = Span(timedelta(minutes=30), 48)
 WEEK: Final = Span(MERGED_PERIOD, PERIODS_KEPT // MERGED_PERIOD)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import timedelta
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
@@ -24,7 +23,7 @@ from ...models import ActiveJob, CompletedJob
 from ...states import FINAL, SETTLE, JobStatus
 from ...store.pauses import JobPauseState, read_job_pauses
 from ..common.base import LinkedAdmin
-from ..common.charts import sparkline
+from ..common.charts import chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.pagers import Pager, search_text
 from ..common.timeouts import cached, with_timeout
@@ -50,9 +49,6 @@ _RELEASES_AT_MOST: Final = 20
 #: The values of ``?order=`` that sort by the change since the previous release.
 _SLOWER: Final = "slower"
 _FAILING: Final = "failing"
-
-#: The width of a bar in the charts, including its gap.
-_STEP: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +151,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     span = WEEK if request.GET.get("span") == "week" else DAY
     found = _read(page, request, name, span)
     counts, pause = found.counts_of(name), found.pauses.get(name)
-    now = timezone.now()
+    now, is_cut = timezone.now(), found.unfinished and found.unfinished[1]
     return page.render(
         request,
         "pgjobs/job_name.html",
@@ -174,6 +170,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
             (status.label, counts[status], _url(request, "changelist", name, status=status.value))
             for status in (*JobStatus, *Suspension)
             if status not in FINAL
+            and (counts[status] or is_cut or status in {"running", "pending"})
         ],
         completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
         dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
@@ -263,7 +260,7 @@ def _releases(name: str, activity: Activity, span: Span) -> dict[str, Any]:
     deploys = {span.index_of(time, activity.since) for time in read_deploys(name)}
     return {
         "releases": read_releases([name]).get(name, [])[:_RELEASES_AT_MOST],
-        "marks": "".join(f"M{_STEP * index} 0V96" for index in sorted(deploys) if index >= 0),
+        "marks": "".join(f"M{index} 0V100" for index in sorted(deploys) if index >= 0),
     }
 
 
@@ -271,13 +268,9 @@ def _charts(activity: Activity, span: Span) -> dict[str, Any]:
     periods = [activity.figures.get(index, Figures()) for index in range(span.periods)]
     completed = [one.completed for one in periods]
     failed = [one.failed for one in periods]
-    times = [one.run_time or timedelta(0) for one in periods]
-    microseconds = [time // timedelta(microseconds=1) for time in times]
+    times = [one.run_time for one in periods]
     return {
         "total": sum(periods, Figures()),
-        "counts_chart": sparkline(completed, failed, height=96, step=_STEP),
-        "times_chart": sparkline(microseconds, (), height=64, step=_STEP),
-        "busiest": max(completed + failed),
-        "slowest": max(times),
-        "until": span.end_of(activity.since),
+        "counts_chart": chart_of_counts(activity.since, span.period, completed, failed),
+        "times_chart": chart_of_times(activity.since, span.period, times),
     }

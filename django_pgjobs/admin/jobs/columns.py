@@ -28,10 +28,11 @@ from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
+from ...schema.gate_names import gate_label
 from ...states import EVENT_JOBS, JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
-from .lists import State, Suspension
+from .lists import MEANINGS, State, Suspension
 
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW: Final = 100
@@ -231,7 +232,7 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
         case JobStatus.PENDING:
             return _obstacle(job, facts)
         case JobStatus.BLOCKED:
-            return _("by %(gate)s") % {"gate": job.held_by}
+            return _("by %(gate)s") % {"gate": gate_label(job.held_by)}
     text = _("retries in %(time)s") if job.status == JobStatus.FAILED else _("starts in %(time)s")
     wait = facts.waits.get(job.pk)
     return describe_wait(wait) if wait else text % {"time": duration(job.scheduled_at - facts.now)}
@@ -240,7 +241,8 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
 def state_badge(status: str, *, is_waiting: bool = False) -> SafeString:
     """Return a state's label in its color."""
     state = Suspension.WAITING if is_waiting else JobStatus(status)
-    return format_html('<span class="pg-state pg-{}">{}</span>', status, state.label)
+    html = '<span class="pg-state pg-{}" title="{}">{}</span>'
+    return format_html(html, status, MEANINGS[state], state.label)
 
 
 def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
@@ -287,7 +289,7 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
         Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _RIGHT),
     ),
     JobStatus.BLOCKED: (
-        Column(gettext_lazy("Blocked by"), lambda job, facts: job.held_by),
+        Column(gettext_lazy("Blocked by"), lambda job, facts: gate_label(job.held_by)),
         _ATTEMPTS,
         _ENQUEUED,
     ),

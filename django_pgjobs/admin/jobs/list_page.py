@@ -39,7 +39,7 @@ from .columns import COLUMNS, Column, preview_of
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
-from .lists import ALL, BY_STATUS, JobList, State, Suspension
+from .lists import ALL, BY_STATUS, MEANINGS, JobList, State, Suspension
 from .paging import Page, read_page
 from .search_notes import explain_empty
 from .tables import visible_jobs
@@ -48,6 +48,9 @@ from .tables import visible_jobs
 PAGE: Final = 100
 
 _FILTERS: Final = ("q", "queue", "job", "tenant", "since")
+
+#: The other states have a tab only while they have jobs.
+_ALWAYS: Final = ("running", "pending", "failed", "completed", "dead")
 
 TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
@@ -72,6 +75,7 @@ _LABELS: Final = {
         gettext_lazy("Reschedule selected…"),
         gettext_lazy("Reschedule all %(count)s…"),
     ),
+    "retry": (gettext_lazy("Retry selected…"), gettext_lazy("Retry all %(count)s…")),
     "move": (gettext_lazy("Move selected…"), gettext_lazy("Move all %(count)s…")),
     "purge": (gettext_lazy("Delete selected…"), gettext_lazy("Delete all %(count)s…")),
 }
@@ -85,7 +89,7 @@ class Tab:
     url: str
     count: str | None
     is_current: bool
-    is_final: bool
+    meaning: Any = ""
 
 
 def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | StreamingHttpResponse:
@@ -244,15 +248,16 @@ def _tabs(
     counts: dict[str, Count],
     current: State | None,
 ) -> Iterator[Tab]:
-    yield Tab(_("All"), _query(request, status=None), None, current is None, is_final=False)
+    yield Tab(_("All"), _query(request, status=None), None, current is None)
     for status, one in BY_STATUS.items():
-        if one.model in jobs and status is not None:
+        is_unused = status not in {current, *_ALWAYS} and counts.get(str(status)) == Count(0)
+        if one.model in jobs and status is not None and not is_unused:
             yield Tab(
                 status.label.capitalize(),
                 _query(request, status=status.value),
                 str(counts[str(status)]) if counts else None,
                 status == current,
-                status in FINAL,
+                MEANINGS[status],
             )
 
 
@@ -343,7 +348,8 @@ def bulk_buttons_for(
     model = "completedjob" if status in FINAL else "activejob"
     for action in _actions_for(status):
         if action.is_allowed(request) and is_on_site(request, model):
-            label, label_of_all = _LABELS[action.name]
+            is_retry = action is RESCHEDULE and status == JobStatus.FAILED
+            label, label_of_all = _LABELS["retry" if is_retry else action.name]
             yield BulkButtons(
                 str(label),
                 admin_url(request, model, action.name),
@@ -351,7 +357,7 @@ def bulk_buttons_for(
                 None
                 if values is None or not offers_all
                 else admin_url(request, model, action.name, status=stored, **values),
-                is_primary=action is REDRIVE,
+                is_primary=is_retry or action is REDRIVE,
             )
 
 
@@ -364,4 +370,6 @@ def _actions_for(status: State) -> tuple[BulkConfirmation, ...]:
         return (CANCEL,)
     if status == Suspension.WAITING:
         return CANCEL, MOVE, PURGE_UNFINISHED
+    if status == JobStatus.FAILED:
+        return RESCHEDULE, CANCEL, MOVE, PURGE_UNFINISHED
     return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

@@ -43,6 +43,19 @@ class Suspension(models.TextChoices):
 #: What a tab lists.
 State: TypeAlias = JobStatus | Suspension
 
+MEANINGS: Final[dict[State | None, Any]] = {
+    JobStatus.RUNNING: _("Claimed by a worker, and not finished yet."),
+    JobStatus.PENDING: _("Ready to start as soon as a worker has a free slot."),
+    JobStatus.SCHEDULED: _("Enqueued to start at a later time."),
+    JobStatus.FAILED: _("The last attempt failed. The next one starts automatically."),
+    JobStatus.RETRYABLE: _("Postponed after starting, without counting the attempt."),
+    Suspension.WAITING: _("A workflow that is waiting for a time, a message or other jobs."),
+    JobStatus.BLOCKED: _("Held back by a limit, breaker, group, pause or dependency."),
+    JobStatus.COMPLETED: _("Finished successfully."),
+    JobStatus.DEAD: _("Failed permanently. A redrive runs the job again."),
+    JobStatus.CANCELLED: _("Cancelled or expired before it could complete."),
+}
+
 
 @dataclass(frozen=True, slots=True)
 class JobList:

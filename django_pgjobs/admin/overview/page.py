@@ -33,13 +33,16 @@ from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ...store.monitoring.server import read_now
+from ...store.monitoring.statistics import read_periods
 from ...store.pauses import read_job_pauses
 from ..common.base import may_see_payloads
+from ..common.charts import Chart, chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
+from ..job_names.figures import DAY, HOUR, Span
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
@@ -201,7 +204,10 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         # Workers can't record their heartbeats, so they would seem to be missing.
         sees["workers"] = False
     figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
+    span = DAY if request.GET.get("span") == "day" else HOUR
     return found | {
+        "is_day": span is DAY,
+        "charts": sees["queues"] and _read_charts(request, span),
         "request": request,
         "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
         "sees": sees,
@@ -211,6 +217,15 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,
         "schedules": with_timeout(lambda: read_next_schedules(user)) if sees["schedules"] else [],
     }
+
+
+def _read_charts(request: HttpRequest, span: Span) -> list[Chart] | None:
+    axis = span.read_start(), span.period
+    rows = cached(request, lambda: read_periods(get_connection(), *axis, span.periods), axis)
+    if rows is None or not any(map(any, rows)):
+        return None if rows is None else []
+    completed, failed, waits = zip(*rows, strict=True)
+    return [chart_of_counts(*axis, completed, failed), chart_of_times(*axis, waits)]
 
 
 def _read_health() -> Symptoms:

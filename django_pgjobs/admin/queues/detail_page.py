@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
@@ -24,12 +23,13 @@ from ...observability.status.health import read_queue_states
 from ...observability.tenant_names import names_of
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ...store.monitoring.statistics import QueueHistory
-from ..common.charts import Sparkline, sparkline
+from ..common.charts import Chart, chart_of_counts
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
+from ..job_names.figures import HOUR
 from ..jobs.facts import find_usual_times
 from ..overview.hosts import Slots, slots_of, workers_with_liveness
-from .rows import QueueRow, failures_of, read_figures, row_of
+from .rows import QueueRow, read_figures, row_of
 
 if TYPE_CHECKING:
     from .model_admin import QueueConfigAdmin
@@ -114,13 +114,10 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         for section, (model, read) in sections.items()
         if may(request.user, f"django_pgjobs.view_{model}")
     }
-    now, found = timezone.now(), {section: with_timeout(read) for section, read in seen.items()}
+    found = {section: with_timeout(read) for section, read in seen.items()}
     return {
         "row": row,
-        "since": now - timedelta(hours=1),
-        "until": now,
         "chart": _chart_of(row.hour) if row and row.hour else None,
-        "busiest": max(*row.hour.completed, *failures_of(row.hour)) if row and row.hour else 0,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": seen.keys(),
         "tenant_names": names_of(t for one in found.get("pending") or () for t, _n in one.tenants),
@@ -135,10 +132,11 @@ def _read_row(name: str, request: HttpRequest) -> QueueRow:
     return row_of(next(iter(states), QueueState(name)), read_figures(), request)
 
 
-def _chart_of(hour: QueueHistory) -> Sparkline | None:
-    if not any([*hour.completed, *failures_of(hour)]):
+def _chart_of(hour: QueueHistory) -> Chart | None:
+    failed = [retried + dead for retried, dead in zip(hour.failed, hour.dead, strict=True)]
+    if not any([*hour.completed, *failed]):
         return None
-    return sparkline(hour.completed, failures_of(hour), height=96, step=14)
+    return chart_of_counts(HOUR.read_start(), HOUR.period, hour.completed, failed)
 
 
 def _time_to_empty(row: QueueRow) -> timedelta | None:

@@ -8,8 +8,6 @@ from datetime import timedelta
 from typing import Any, Final
 
 from django.http import HttpRequest
-from django.utils.formats import number_format
-from django.utils.translation import gettext as _
 
 from ...administration import operations
 from ...administration.access.actors import may
@@ -18,7 +16,6 @@ from ...models import QueueConfig
 from ...observability.status.problems import COUNT_AT_MOST
 from ...store.monitoring.queues import TARGET, QueueState, count_unfinished, read_queues
 from ...store.monitoring.statistics import QueueHistory, read_history
-from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
 from ..common.lists import ListPage
 from ..common.timeouts import with_timeout
@@ -58,7 +55,6 @@ class QueueRow:
 
     Attributes:
         hour: its statistics for the last hour, if there are any.
-        summary: the chart as text.
         address: the URL of its page.
         pending: the URL of its pending jobs. Likewise ``running``, ``retried`` (retrying jobs)
             and ``dead_url`` (dead jobs).
@@ -68,8 +64,6 @@ class QueueRow:
 
     state: QueueState
     hour: QueueHistory | None
-    chart: Sparkline | None
-    summary: str
     address: str
     pending: str
     running: str
@@ -133,8 +127,6 @@ def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> Qu
         state=state,
         hour=hour,
         blocked=Count(figures.blocked.get(name, 0), is_cut=figures.is_cut),
-        chart=sparkline(hour.completed, failures_of(hour)) if hour else None,
-        summary=_summary_of(name, hour) if hour else "",
         address=admin_url(request, "queueconfig", "change", name),
         pending=admin_url(request, "activejob", status="pending", queue=name),
         running=admin_url(request, "activejob", status="running", queue=name),
@@ -144,20 +136,6 @@ def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> Qu
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name
         ),
     )
-
-
-def failures_of(hour: QueueHistory) -> list[int]:
-    """Return the failed attempts per minute, including final ones."""
-    return [failed + dead for failed, dead in zip(hour.failed, hour.dead, strict=True)]
-
-
-def _summary_of(name: str, hour: QueueHistory) -> str:
-    text = _("%(queue)s: %(completed)s completed and %(failed)s failed in the last hour")
-    return text % {
-        "queue": name,
-        "completed": number_format(sum(hour.completed), force_grouping=True),
-        "failed": number_format(sum(failures_of(hour)), force_grouping=True),
-    }
 
 
 def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:

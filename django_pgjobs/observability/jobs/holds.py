@@ -79,7 +79,7 @@ def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
     """Explain that a job is blocked by an open or half-open circuit breaker."""
     text = _("Job #%(job)d is blocked by breaker '%(breaker)s', which is %(state)s.")
     then = _("No probe is scheduled. You can close it in the admin, under Limits.")
-    values = {"job": job.pk, "breaker": breaker.name, "state": breaker.get_state_display()}
+    values = {"job": job.pk, "breaker": breaker.label, "state": breaker.get_state_display()}
     if breaker.retry_at is not None and breaker.retry_at <= now:
         then = _("Its probes are due. They run only while the maintenance process is running.")
     elif breaker.retry_at is not None:
@@ -118,7 +118,7 @@ def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: dateti
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
     breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
     if breaker is None:
-        return _over(job, _("breaker '%(name)s'") % {"name": name})
+        return _over(job, _("breaker '%(name)s'") % {"name": Breaker(name=name).label})
     return explain_breaker(job, breaker, now)
 
 

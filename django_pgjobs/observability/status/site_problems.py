@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...conf import get_settings
+from ...schema.gate_names import gate_label
 from ...states import KILLED_WHILE_STOPPING
 from ...store.breakers import BreakerState
 from ...store.maintenance.database_state import DatabaseState, ServerState
@@ -197,7 +198,7 @@ def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
-    first = _first_of(key.name.partition("/")[2] for key in opened) + "."
+    first = _first_of(gate_label(key.name) for key in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
@@ -218,7 +219,7 @@ def _open_keys(
 def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
     held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
-        "name": breaker.name,
+        "name": gate_label(breaker.name),
         "state": _("open") if breaker.state == "open" else _("half-open"),
         "jobs": counted(held.jobs),
     }
@@ -238,7 +239,7 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         else "",
         kind=Kind.BREAKER,
         cause=Kind.MAINTENANCE if breaker.is_due else "",
-        private=(breaker.name.partition("/")[2],) if breaker.keyed_by else (),
+        private=(values["name"][len(breaker.keyed_by) + 1 :],) if breaker.keyed_by else (),
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,

@@ -5,6 +5,7 @@
 -- since           timestamptz  only consider jobs that finished after this time
 -- within          interval     the time from `since` until now
 -- most            int          read this many of the latest dead jobs, and as many blocked jobs
+-- waiting         int          look for retrying jobs among this many that are due soonest
 -- sampled         int          read this many of each tenant's latest finished jobs
 -- default_weight  int          the weight of a tenant without settings
 -- target          interval     the target of a queue that sets none
@@ -15,7 +16,8 @@
 --
 -- Returns one row per tenant; see TenantRow for the columns. `per_minute`, `usual_wait` and `usual_run` are null
 -- for tenant 0, which is not in the index.
--- Index   jobs_active_claim, jobs_active_running, jobs_active_lines, jobs_completed_unsuccessful, jobs_completed_tenant
+-- Index   jobs_active_claim, jobs_active_running, jobs_active_lines, jobs_active_waiting,
+--         jobs_completed_unsuccessful, jobs_completed_tenant
 
 -- Loose index scan: skip from one tenant's first job to the next tenant's, across all queues.
 WITH RECURSIVE live AS (
@@ -116,6 +118,13 @@ lined AS (
     ) AS first
     GROUP BY first.tenant_id
 ),
+soonest AS (
+    SELECT jobs_active.tenant_id, jobs_active.status
+    FROM jobs_active
+    WHERE jobs_active.status IN ('scheduled', 'failed', 'retryable')
+    ORDER BY jobs_active.scheduled_at
+    LIMIT %(waiting)s::integer
+),
 deaths AS (
     SELECT dead.tenant_id,
         count(*)::integer AS dead
@@ -149,6 +158,8 @@ tenant AS (
         UNION ALL
         SELECT deaths.tenant_id, NULL, 0, 0, deaths.dead, NULL
         FROM deaths
+        UNION ALL
+        SELECT soonest.tenant_id, NULL, 0, 0, 0, NULL FROM soonest WHERE soonest.status = 'failed'
     ) AS known
     WHERE @is_of_tenants(known)
     GROUP BY known.tenant_id
@@ -185,6 +196,8 @@ SELECT chosen.tenant_id,
     chosen.running,
     chosen.blocked,
     (SELECT coalesce(sum(lined.blocked), 0) FROM lined) >= %(most)s::integer AS has_more_blocked,
+    (SELECT count(*) FROM soonest WHERE soonest.tenant_id = chosen.tenant_id AND soonest.status = 'failed') AS retrying,
+    (SELECT count(*) FROM soonest) >= %(waiting)s::integer AS has_more_retrying,
     chosen.dead,
     chosen.max_concurrent_jobs,
     chosen.quota_weight,

@@ -85,6 +85,7 @@ class TenantRow:
         oldest_at: when its oldest pending job became due; None if it has no pending jobs.
         queue_name: that job's queue, which ``is_paused`` and ``target`` also describe.
         has_more_blocked: not all blocked jobs were counted.
+        retrying: jobs that wait for a retry, and perhaps more if ``has_more_retrying``.
         dead: jobs that died recently.
         max_concurrent_jobs: its concurrency cap, or None.
         has_settings: it has its own row in ``tenant_config``.
@@ -106,6 +107,8 @@ class TenantRow:
     running: int
     blocked: int
     has_more_blocked: bool
+    retrying: int
+    has_more_retrying: bool
     dead: int
     max_concurrent_jobs: int | None
     quota_weight: int
@@ -239,8 +242,9 @@ def list_tenants(
     *,
     skipped: int = 0,
     with_blocked: bool = False,
+    waiting: int = 0,
 ) -> list[TenantRow]:
-    """Return the tenants with jobs, longest waiting first.
+    """Return the tenants with jobs, longest waiting first, and retries among ``waiting`` jobs.
 
     Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and
     times come from each tenant's latest jobs in the history.
@@ -253,6 +257,7 @@ def list_tenants(
         "since": read_now(connection) - _WITHIN,
         "within": _WITHIN,
         "most": _DEAD_AT_MOST,
+        "waiting": waiting,
         "sampled": _SAMPLED,
         "default_weight": settings.default_quota_weight,
         "with_blocked": with_blocked,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from math import inf
 from typing import Any, Final
 
@@ -184,6 +184,13 @@ def _spread(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> list
     """Return a value for each minute of the hour."""
     known = dict(zip(minutes, values, strict=True))
     return [known.get(minute, missing) for minute in range(60)]
+
+
+def read_periods(connection: Executor, since: datetime, step: timedelta, count: int) -> list[Any]:
+    """Return the completed jobs, the failed attempts and the median wait of each period."""
+    day = since.astimezone(UTC).replace(hour=0, minute=0)
+    params = {"since": since, "until": since + count * step, "day": day, "period": step}
+    return list(run(connection, "observe/read_periods", params))
 
 
 def prune_minutes(connection: Executor, *, kept: timedelta, limit: int) -> int:

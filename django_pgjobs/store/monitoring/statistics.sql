@@ -259,6 +259,47 @@ GROUP BY counted.queue_name
 ORDER BY counted.queue_name
 
 
+-- observe/read_periods: read what all queues did in each period, with the median wait of a sample of jobs.
+--
+-- since   timestamptz  the start of the first period
+-- until   timestamptz  the end of the last one
+-- day     timestamptz  the start of the partition that `since` is in
+-- period  interval     the length of a period
+--
+-- No index orders the history by time, so the sample walks down the ids: 700 steps for the span, and 300 of margin.
+--
+-- Returns `completed`, `failed` and `wait` (null if no job was sampled) for each period, oldest first.
+-- Index   queue_minutes_pkey, jobs_completed_pkey
+WITH RECURSIVE counted AS (
+    SELECT @period_of(minute, %(period)s::interval) AS period, sum(completed) AS good, sum(failed + dead) AS bad
+    FROM queue_minutes WHERE minute >= %(since)s::timestamptz
+    GROUP BY 1
+),
+sample AS (
+    SELECT 9223372036854775807 AS id, NULL::timestamptz AS period, NULL::interval AS wait, 0 AS step
+    UNION ALL
+    SELECT next.id, @period_of(next.completed_at, %(period)s::interval), next.wait, sample.step + 1
+    FROM sample
+    CROSS JOIN LATERAL (
+        SELECT job.id, job.completed_at, job.locked_at - job.scheduled_at AS wait
+        FROM jobs_completed AS job
+        WHERE job.id < sample.id - (SELECT coalesce(sum(good + bad), 0)::bigint / 700 FROM counted)
+            AND job.completed_at >= %(day)s::timestamptz
+            AND job.completed_at < %(until)s::timestamptz
+        ORDER BY job.id DESC
+        LIMIT 1
+    ) AS next
+    WHERE sample.step < 1000
+)
+SELECT coalesce(counted.good, 0) AS completed,
+    coalesce(counted.bad, 0) AS failed,
+    (SELECT percentile_disc(0.5) WITHIN GROUP (ORDER BY wait) FROM sample WHERE sample.period = span.period) AS wait
+FROM generate_series(%(since)s::timestamptz, %(until)s::timestamptz - %(period)s::interval, %(period)s::interval)
+    AS span (period)
+LEFT JOIN counted ON counted.period = span.period
+ORDER BY span.period
+
+
 -- maintain/prune_minutes: delete up to `limit` old per-minute counts.
 --
 -- kept   interval  how long they are kept
