@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any
 from django.core.checks import CheckMessage
 from django.db import models
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models.query_utils import DeferredAttribute
 from django.db.models.sql.compiler import SQLCompiler
 
+from .parsing.tenants import plain_tenant
 from .states import JobStatus
 
 if TYPE_CHECKING:
@@ -23,12 +25,14 @@ if TYPE_CHECKING:
     ListField = models.Field[Any, Any]
     InstantBase = models.DateTimeField[Any, Any]
     IntervalBase = models.DurationField[Any, Any]
+    TenantBase = models.BigIntegerField[Any, Any]
 else:
     TextField = models.CharField
     TextBase = models.TextField
     ListField = models.Field
     InstantBase = models.DateTimeField
     IntervalBase = models.DurationField
+    TenantBase = models.BigIntegerField
 
 
 class JobStatusField(TextField):
@@ -83,6 +87,28 @@ class IntervalField(IntervalBase):
     def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
         name, _, args, kwargs = super().deconstruct()
         return name, "django.db.models.DurationField", args, kwargs
+
+
+class _TenantAttribute(DeferredAttribute):
+    def __set__(self, instance: models.Model, value: Any) -> None:
+        # Converted on assignment, so that validation, signals and routing see the id.
+        vars(instance)[self.field.attname] = value if type(value) is int else plain_tenant(value)
+
+    def __delete__(self, instance: models.Model) -> None:
+        del vars(instance)[self.field.attname]
+
+
+class TenantIdField(TenantBase):
+    """A ``bigint`` that also takes a tenant's UUID or model instance, and stores its id."""
+
+    descriptor_class = _TenantAttribute
+
+    def get_prep_value(self, value: Any) -> Any:
+        return super().get_prep_value(plain_tenant(value))
+
+    def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
+        name, _, args, kwargs = super().deconstruct()
+        return name, "django.db.models.BigIntegerField", args, kwargs
 
 
 class VerbatimField(TextBase):

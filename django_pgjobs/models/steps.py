@@ -9,7 +9,7 @@ from django.db.models import Case, OuterRef, Q, QuerySet, Subquery, Value, When
 from django.db.models.lookups import IsNull
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import InstantField
+from ..fields import InstantField, TenantIdField
 from ..states import JobStatus
 from .internal import InternalModel
 from .jobs import ActiveJob
@@ -21,7 +21,7 @@ class JobStep(InternalModel):
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
-    tenant_id = models.BigIntegerField()
+    tenant_id = TenantIdField()
     started_at = InstantField()
     finished_at = InstantField(null=True)
     deadline = InstantField(null=True)
@@ -47,7 +47,7 @@ class JobMessage(InternalModel):
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
-    tenant_id = models.BigIntegerField()
+    tenant_id = TenantIdField()
     sent_at = InstantField()
     is_new = models.BooleanField()
     name = models.TextField()

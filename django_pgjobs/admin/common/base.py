@@ -26,9 +26,10 @@ from ...administration.access.audit import audit_origin, record
 from ...administration.access.tenants import is_own, tenants_of, within
 from ...conf import get_settings
 from ...definitions.definition import is_text
+from ...fields import TenantIdField
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
-from .fields import IntegerField
+from .fields import IntegerField, TenantIdInput
 from .links import admin_url
 from .shards import PARAMETER, View, on_its_shard, unless_standby
 
@@ -96,6 +97,7 @@ class GuardedAdmin(Admin):
         models.TextField: {"widget": AdminTextInputWidget},
         models.IntegerField: {"form_class": IntegerField},
         models.BigIntegerField: {"form_class": IntegerField},
+        TenantIdField: {"form_class": TenantIdInput, "widget": AdminTextInputWidget},
     }
 
     #: Lookups that the URL may contain in addition to those of the page's filters.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 from typing import Any, Final
 
@@ -9,6 +10,7 @@ from django import forms
 
 from ...observability.tenant_names import find_tenant
 from ...parsing import ParseError, parse_duration, parse_integer
+from ...parsing.tenants import UUID_TEXT, parse_tenant
 
 _UNITS: Final = {unit: parse_duration(f"1 {unit}") for unit in ("d", "h", "min", "s", "ms")}
 
@@ -24,6 +26,14 @@ class IntegerField(forms.IntegerField):
             except ParseError as error:
                 raise forms.ValidationError(error.translated, code="invalid") from None
         return number
+
+
+class TenantIdInput(IntegerField):
+    """A tenant's id or UUID, for a model's field."""
+
+    def to_python(self, value: Any) -> int | None:
+        text = str(value).strip()
+        return parse_tenant(text) if re.fullmatch(UUID_TEXT, text) else super().to_python(value)
 
 
 class TenantField(forms.CharField):
