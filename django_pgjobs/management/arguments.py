@@ -12,7 +12,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ..observability.tenant_names import find_tenant
+from ..observability.tenant_names import AmbiguousName, find_tenant, tenant_in
 from ..parsing import (
     ParseError,
     parse_datetime,
@@ -23,6 +23,21 @@ from ..parsing import (
 )
 from ..parsing.tenants import plain_tenant
 from .options import Ids, Many
+
+
+class Tenants(Many):
+    """Collects tenants. Text that is a tenant's whole name isn't split at its commas."""
+
+    def _split(self, text: str) -> list[str]:
+        items = super()._split(text)
+        if items == [text] or None not in map(tenant_in, items):
+            return items
+        try:
+            return [str(find_tenant(text))]
+        except AmbiguousName:
+            raise
+        except ParseError:
+            return items
 
 
 def add_reason_option(parser: ArgumentParser) -> None:
@@ -40,7 +55,7 @@ def add_job_filter_options(parser: ArgumentParser) -> None:
     add_job_option(parser, "Only jobs with these names.")
     parser.add_argument("--queue", action=Many, help="Only jobs in these queues.")
     parser.add_argument(
-        "--tenant", action=Many, type=tenant, help="Tenant ids (0 for none), UUIDs or names."
+        "--tenant", action=Tenants, type=tenant, help="Tenant ids (0 for none), UUIDs or names."
     )
 
 

@@ -111,10 +111,13 @@ class Many(Action):
                 # Such as an unset shell variable. Without the filter, all jobs would match.
                 raise ArgumentTypeError(f"needs a value, not {given!r}")
             else:
-                items += map(self._read_text, parse_list(given) if self._splits else [given])
+                items += map(self._read_text, self._split(given))
         if not (items or self._may_be_empty):
             raise ArgumentTypeError(f"needs a value, not {short_repr(value)}")
         return [item for index, item in enumerate(items) if item not in items[:index]]
+
+    def _split(self, text: str) -> list[str]:
+        return parse_list(text) if self._splits else [text]
 
     def _read_text(self, text: str) -> Any:
         if self.choices and (text := text.lower()) not in list(self.choices):

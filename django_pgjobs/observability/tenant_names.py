@@ -48,6 +48,10 @@ _PLAIN: Final = str.maketrans(
 )
 
 
+class AmbiguousName(ParseError):
+    """Several tenants have the name."""
+
+
 def tenant_in(text: str) -> int | None:
     """Return the id in a text such as ``42``, ``tenant:42``, ``customer 42`` or a UUID."""
     match = _ID.fullmatch(text)
@@ -74,7 +78,7 @@ def find_tenant(text: str, among: Collection[int] | None = None) -> int:
     found = [pk for pk, name in names_of(ids).items() if _words(name) == _words(text)]
     if found[1:]:
         problem = gettext_noop("Several tenants are named %(value)s. Use one of the ids %(ids)s.")
-        raise ParseError(problem, text, ids=found[:10])
+        raise AmbiguousName(problem, text, ids=found[:10])
     if not found:
         raise ParseError(gettext_noop("No tenant is named %(value)s. Use its id or UUID."), text)
     return found[0]

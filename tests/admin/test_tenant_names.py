@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from io import StringIO
+from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
+from django.apps import apps
 from django.contrib.auth.models import Group
 from django.core.management import CommandError, call_command
 from django.db import connection, models
@@ -15,7 +18,8 @@ from django.utils.functional import SimpleLazyObject
 from django_pgjobs import ScheduleOptions, monitoring, operations, tenant_number
 from django_pgjobs.conf import get_settings, get_shards
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
+from django_pgjobs.observability.jobs.obstacles import find_ahead
 from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
@@ -66,10 +70,14 @@ def jobs(settings):
     return [factories.pending_job(tenant_id=tenant) for tenant in (TEA_ID, VINYL_ID)]
 
 
-def listed(tenant):
+def printed(*args, **options):
     out = StringIO()
-    call_command("pgjobs_list", tenant=tenant, stdout=out)
+    call_command(*args, **options, stdout=out)
     return out.getvalue()
+
+
+def listed(tenant):
+    return printed("pgjobs_list", tenant=tenant)
 
 
 @pytest.mark.parametrize(
@@ -181,3 +189,77 @@ def test_a_problem_names_its_only_tenant_and_all_names_are_read_together(jobs):
     assert "2 tenants" in details["c"]
     assert sum('"auth_organization"."name"' in query["sql"] for query in queries) == 1
     assert ["Tea Shop" in one.detail for one in own] == [True, True]
+
+
+@pytest.mark.parametrize("given", [TEA.pk, TEA])
+def test_models_save_and_find_a_uuid_or_an_instance(given):
+    for weight in (20, 30):
+        row, _ = TenantConfig.objects.update_or_create(
+            tenant_id=given, defaults={"quota_weight": weight}
+        )
+        assert row.tenant_id == TEA_ID
+    schedule = factories.CronScheduleFactory(tenant_id=8)
+    schedule.tenant_id = given
+    schedule.save()
+    factories.CronScheduleFactory(tenant_id=8)
+    del schedule.tenant_id
+
+    assert schedule.tenant_id == TEA_ID
+    assert TenantConfig.objects.get(pk__in=[given, VINYL]).quota_weight == 30
+    assert CronSchedule.objects.filter(tenant_id=given).delete()[0] == 1
+    assert CronSchedule.objects.get().tenant_id == 8
+
+
+def test_every_tenant_field_takes_a_uuid():
+    own = apps.get_app_config("django_pgjobs").get_models()
+    fields = [field for model in own for field in model._meta.fields if field.name == "tenant_id"]
+
+    assert {field.get_prep_value(TEA.pk) for field in fields} == {TEA_ID}
+
+
+def test_an_admin_form_takes_a_uuid(admin_client):
+    form = admin_client.get(url("quota", "add")).context["adminform"].form
+    admin_client.post(url("quota", "add"), {"tenant_id": f" {TEA.pk} ", "max_backlog": 5})
+
+    assert form.fields["tenant_id"].widget.input_type == "text"
+    assert Quota.objects.get().tenant_id == TEA_ID
+
+
+def test_commands_print_the_name_and_keep_the_id_in_json(jobs):
+    factories.CronScheduleFactory(name="nightly", tenant_id=TEA_ID)
+
+    assert "nightly of tenant Tea Shop: " in printed("pgjobs_schedules")
+    assert "tenant: Tea Shop\n" in printed("pgjobs_show", jobs[0].pk)
+    assert json.loads(printed("pgjobs_schedules", json=True))[0]["tenant"] == TEA_ID
+    assert json.loads(printed("pgjobs_show", jobs[0].pk, json=True))["tenant"] == TEA_ID
+
+
+def test_a_name_may_contain_a_comma(jobs):
+    Organization.objects.filter(pk=VINYL.pk).update(name="Globex, Inc.")
+    Organization.objects.create(pk=UUID(int=3), name=f"{TEA.pk},7")
+
+    assert "Globex" in listed("Globex, Inc.")
+    assert "nightly" not in printed("pgjobs_schedules", "--tenant", "Globex, Inc.")
+    assert "Tea Shop" in listed(f"{TEA.pk},7")
+    assert "Tea Shop" in listed("Tea Shop, 7")
+    Organization.objects.create(pk=UUID(int=4), name="Globex, Inc.")
+    with pytest.raises(CommandError, match="Several tenants"):
+        listed("Globex, Inc.")
+
+
+def test_a_name_that_ends_with_a_period_gets_no_second_one(jobs):
+    Organization.objects.filter(pk=VINYL.pk).update(name="Globex, Inc.")
+    factories.dead_job(tenant_id=VINYL_ID)
+
+    (problem,) = read_problems_of_tenants(connection, get_settings(), [VINYL_ID])
+
+    assert problem.detail.startswith("Affects tenant Globex, Inc. ")
+
+
+def test_a_place_in_line_ends_with_one_period(jobs):
+    Organization.objects.filter(pk=VINYL.pk).update(name="Globex, Inc.")
+    job = ActiveJob(pk=1, tenant_id=VINYL_ID, held_by="group a")
+
+    (text,) = find_ahead(SimpleNamespace(ahead=2), job)
+
+    assert text.endswith("of tenant Globex, Inc.")

@@ -380,3 +380,16 @@ def test_a_check_names_the_parameter_that_a_schema_makes_a_dict(declare, seen):
     assert warning.id == "pgjobs.W014"
     assert "tests.untrue" in warning.msg
     assert "'login'" in warning.msg
+
+
+def test_people_do_not_see_the_guard(declare, admin_client):
+    @declare()
+    def take(size: Size): ...
+
+    job, out = take.enqueue(Size.LARGE), StringIO()
+    call_command("pgjobs_show", job.id, stdout=out)
+    export = admin_client.get(url("activejob"), {"csv": "1"}).getvalue().decode()
+
+    for text in (out.getvalue(), export):
+        assert "large" in text
+        assert "$pgjobs" not in text

@@ -13,7 +13,7 @@ from django.urls import reverse
 from django_pgjobs import operations
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.observability.errors import error_groups
 from django_pgjobs.states import SETTLE
@@ -171,3 +171,16 @@ def test_only_unknown_names_are_marked_as_not_registered(site, admin_client, mon
     assert [row["name"] for row in page.context["rows"] if not row["is_registered"]] == [
         "shop.removed"
     ]
+
+
+@pytest.mark.parametrize("message", ["Field required", "Field required."])
+def test_a_workers_reason_ends_with_one_period(site, declare, message):
+    @declare(name="shop.charge")
+    def renamed(*, cents: int): ...
+
+    factories.pending_job(job_name="shop.charge", payload={"euros": 3})
+    run_jobs(raise_errors=False)
+    JobAttempt.objects.update(error_message=message)
+
+    (problem,) = problems_of(site)
+    assert "Field required. If the job's" in problem.detail

@@ -12,6 +12,7 @@ from django.db.models import QuerySet
 from django.http import StreamingHttpResponse
 
 from ...definitions.arguments.masking import redact_arguments
+from ...definitions.arguments.old_workers import unguard_payload
 from ...models import BulkAct
 
 #: The maximum number of rows in a file.
@@ -104,7 +105,7 @@ def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str
 def _text(row: Any, column: str) -> Any:
     value = getattr(row, "small_payload" if column == "payload" else column, None)
     if column == "payload":
-        value = redact_arguments(row.job_name, value)
+        value = redact_arguments(row.job_name, unguard_payload(value))
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)
     if not isinstance(value, str):

@@ -21,12 +21,12 @@ from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
+from ...observability.tenant_names import label_of, names_of
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
 from ...shards import ask_each
-from ..arguments import add_reason_option, positive, tenant
+from ..arguments import Tenants, add_reason_option, positive, tenant
 from ..interaction import shell_user
-from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
 
 
@@ -36,7 +36,7 @@ class Command(ShardCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("name", nargs="*", help="Schedule names. Defaults to all schedules.")
         parser.add_argument(
-            "--tenant", action=Many, type=tenant, help="Only these tenants' schedules."
+            "--tenant", action=Tenants, type=tenant, help="Only these tenants' schedules."
         )
         parser.add_argument(
             "--next", type=_count, default=1, help="How many upcoming times to show."
@@ -99,7 +99,8 @@ class Command(ShardCommand):
                 enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
             facts.append(_facts_of(schedule, options["next"]) | enqueued)
-        self.write(facts, chain.from_iterable(map(_lines_of, facts)), options)
+        names = {} if options["json"] else names_of(one.tenant_id for one in schedules)
+        self.write(facts, (line for one in facts for line in _lines_of(one, names)), options)
 
     def _warn_of_unused(self, options: dict[str, Any]) -> None:
         if options["timezone"] is not None and options["cron"] is None:
@@ -196,8 +197,8 @@ def _next_times(
     return [asdict(due) for due in preview(expression, timezone, count=count, after=after)]
 
 
-def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
-    whose = f" of tenant {facts['tenant']}" if facts["tenant"] else ""
+def _lines_of(facts: dict[str, Any], names: dict[int, str]) -> Iterator[str]:
+    whose = f" of tenant {label_of(facts['tenant'], names)}" if facts["tenant"] else ""
     yield f"{facts['name']}{whose}: {facts['job']} at {facts['cron']} ({facts['timezone']})"
     if "enqueued" in facts:
         yield f"  enqueued: {facts['enqueued']}"

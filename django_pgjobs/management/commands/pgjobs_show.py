@@ -11,7 +11,7 @@ from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
 from ...definitions.arguments.masking import mask, mask_arguments, redact_arguments
-from ...definitions.arguments.old_workers import unguard_result, unguard_value
+from ...definitions.arguments.old_workers import unguard_payload, unguard_result, unguard_value
 from ...definitions.attempts.sealing import RESULT, show_log
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
@@ -19,6 +19,7 @@ from ...models.jobs import JobHistory
 from ...models.steps import steps_with_status
 from ...observability.database.schema import require_schema
 from ...observability.jobs.steps import describe_wait, find_wait
+from ...observability.tenant_names import label_of
 from ..arguments import add_ids_argument
 from ..interaction import shell_user
 from ..job_facts import facts_of, shown_status
@@ -56,7 +57,7 @@ class Command(ShardCommand):
         if not options["json"]:
             for index, facts in enumerate(jobs):
                 self.stdout.write("\n" * bool(index), ending="")
-                self._print(_masked(facts))
+                self._print(_for_people(facts))
         elif options["is_list"] or jobs:
             self.stdout.write(as_json(jobs if options["is_list"] else jobs[0]))
         refuse_unknown_ids([job_id for job_id in histories if job_id not in found])
@@ -93,15 +94,15 @@ class Command(ShardCommand):
             self.stdout.write(f"\nstack:\n{printable(stack)}")
 
 
-def _masked(facts: dict[str, Any]) -> dict[str, Any]:
-    """Mask secrets for a reader. JSON output keeps them, because scripts may need the values."""
+def _for_people(facts: dict[str, Any]) -> dict[str, Any]:
+    """Mask secrets and name the tenant. JSON output keeps the values, which scripts may need."""
     if "payload" not in facts:
         return facts
-    masked = {"meta": mask(facts["meta"])}
+    masked = {"meta": mask(facts["meta"]), "tenant": label_of(facts["tenant"])}
     if "arguments" in facts and (call := read_call(facts["payload"])):
         masked["arguments"] = readable_arguments(without_secrets(call))
     else:
-        masked["payload"] = mask_arguments(facts["job"], facts["payload"])
+        masked["payload"] = mask_arguments(facts["job"], unguard_payload(facts["payload"]))
     return facts | masked
 
 

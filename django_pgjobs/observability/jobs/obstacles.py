@@ -251,15 +251,16 @@ def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if other jobs will be claimed or unblocked first."""
     if not snapshot.ahead:
         return
+    jobs, tenant = count_jobs(snapshot.ahead), label_of(job.tenant_id)
     if job.held_by and job.tenant_id:
         text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)s.")
+        tenant = tenant.removesuffix(".")
     elif job.held_by:
         text = _("Job #%(job)d is in line behind %(jobs)s.")
     elif job.tenant_id:
         text = _("Job #%(job)d is behind %(jobs)s of tenant %(tenant)s in queue '%(queue)s'.")
     else:
         text = _("Job #%(job)d is behind %(jobs)s in queue '%(queue)s'.")
-    jobs, tenant = count_jobs(snapshot.ahead), label_of(job.tenant_id)
     text %= {"job": job.pk, "jobs": jobs, "tenant": tenant, "queue": job.queue_name}
     priority = _("Its priority is %(priority)d; a higher one moves it ahead.")
     yield text if job.held_by else f"{text} {priority % {'priority': job.priority}}"

@@ -285,13 +285,18 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
     return describe(
         text % {"jobs": counted(total, has_more=waiting[0].has_more)},
         # The handler's own error follows, which may quote the job's arguments.
-        waiting[0].reason.partition("\n")[0],
+        _first_line(waiting[0].reason),
         _("Run manage.py migrate if you haven't yet. The jobs then continue within ten minutes."),
         kind=Kind.UNAPPLIED_MIGRATION,
         is_error=True,
         age=max(jobs.age for jobs in waiting),
         size=total,
     )
+
+
+def _first_line(reason: str) -> str:
+    line = reason.partition("\n")[0]
+    return line if not line or line.endswith((".", "?", "!")) else f"{line}."
 
 
 def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
@@ -332,7 +337,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     return describe(
         text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # A worker's message about an unknown name goes on to list every name that it knows.
-        jobs.reason.partition("\n")[0],
+        _first_line(jobs.reason),
         advice
         or _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
         renamed_job_advice(jobs.job_name) if is_unknown_job(jobs.error_class) else "",

@@ -180,7 +180,8 @@ def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
     """Name the tenant of each problem that has only one. A locked table can't hold up an alert."""
     names = names_of((one.tenant_id for one in problems), timeout="1s")
     for one in problems:
-        text = _("Affects tenant %(tenant)s.") % {"tenant": label_of(one.tenant_id, names)}
+        tenant = label_of(one.tenant_id, names).removesuffix(".")
+        text = _("Affects tenant %(tenant)s.") % {"tenant": tenant}
         yield replace(one, detail=f"{text} {one.detail}") if one.tenant_id else one
 
 
