@@ -10,7 +10,7 @@ from uuid import UUID
 from django.db.models import Model
 
 from ..exceptions import InvalidOption
-from . import parse_integer, plain
+from . import parse_integer, plain, short_repr
 
 Tenant: TypeAlias = int | UUID | Model
 UUID_TEXT: Final = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
@@ -38,6 +38,17 @@ def plain_tenant(value: Any) -> Any:
         key = value._meta.pk.to_python(value.pk)
         return tenant_number(plain(key)) if isinstance(key, str) else plain_tenant(key)
     return tenant_number(value) if isinstance(value, UUID) else plain(value)
+
+
+def tenant_problems(tenant: object) -> list[str]:
+    """Return why the result of ``plain_tenant`` is not an id."""
+    # Excludes the smallest bigint, as priorities do.
+    if type(tenant) is int and abs(tenant) < 2**63:
+        return []
+    return [
+        "tenant must be a whole number of at most 63 bits, a UUID or a saved model instance, not "
+        f"{short_repr(tenant)}. Use tenant_number() to convert a string."
+    ]
 
 
 def parse_tenant(text: str) -> int:

@@ -27,7 +27,7 @@ from ..parsing import (
     short_repr,
 )
 from ..parsing.suggestions import SYNONYMS, suggest
-from ..parsing.tenants import Tenant, plain_tenant
+from ..parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ..store.gates.dependencies import Dependency
 from .handles.enqueued import Batch, EnqueuedJob
 
@@ -42,8 +42,6 @@ MAX_PARENTS: Final = 1_000
 #: The outcome that each option requires of the parents.
 _WANTS: Final = {"after": "success", "after_ended": "end", "after_failed": "failure"}
 
-# Excludes the smallest bigint, as priorities do.
-_BIGINT: Final = range(-(2**63) + 1, 2**63)
 _IDS: Final = range(1, 2**63)
 
 # No real job comes near these bounds. Beyond them, PostgreSQL can't store a time or Python can't
@@ -194,7 +192,7 @@ def current_tenant(path: str | None) -> int:
         return 0
     found = find_function("CURRENT_TENANT", path)()
     tenant: int | None = found if type(found) is int else plain_tenant(found)
-    for problem in _tenant_problems(tenant):
+    for problem in tenant_problems(0 if tenant is None else tenant):
         raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
     return tenant or 0
 
@@ -330,17 +328,8 @@ def _instant_problems(name: str, value: object, wanted: str) -> list[str]:
     return []
 
 
-def _tenant_problems(tenant: object) -> list[str]:
-    if tenant is None or (type(tenant) is int and tenant in _BIGINT):
-        return []
-    return [
-        "tenant must be a whole number of at most 63 bits, a UUID or a saved model instance, not "
-        f"{short_repr(tenant)}. Use tenant_number() to convert a string."
-    ]
-
-
 def _key_problems(options: EnqueueOptions) -> list[str]:
-    problems = _tenant_problems(options.tenant)
+    problems = [] if options.tenant is None else tenant_problems(options.tenant)
     problems += [
         f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(key)}."
         for name in ("idempotency_key", "group")

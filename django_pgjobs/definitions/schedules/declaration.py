@@ -10,7 +10,7 @@ from typing import Any, Final, cast
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
-from ...parsing.tenants import plain_tenant
+from ...parsing.tenants import plain_tenant, tenant_problems
 from ...policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
@@ -21,7 +21,6 @@ from .timetables import read_timing
 MAX_NAME_BYTES: Final = 255
 MOST_CAUGHT_UP: Final = 1_000
 LONGEST_JITTER: Final = timedelta(hours=24)
-_BIGINT: Final = range(-(2**63) + 1, 2**63)
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -202,8 +201,7 @@ def policy_problems(catch_up: object, overlap: object) -> list[str]:
 def _problems(options: ScheduleOptions) -> list[str]:
     problems = policy_problems(options.catch_up, options.overlap)
     problems += override_problems(options.queue, options.priority, options.max_attempts)
-    if type(options.tenant) is not int or options.tenant not in _BIGINT:
-        problems.append(f"tenant must be an id, a UUID or a saved model, not {options.tenant!r}.")
+    problems += tenant_problems(options.tenant)
     limit = options.catch_up_limit
     if type(limit) is not int or not 1 <= limit <= MOST_CAUGHT_UP:
         problems.append(f"catch_up_limit must be from 1 to {MOST_CAUGHT_UP}, not {limit!r}.")
