@@ -17,8 +17,6 @@ from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
 from ..parsing.tenants import UUID_TEXT, parse_tenant, tenant_number
 from ..shards import ask_each
-from ..store.monitoring.lists import list_past_tenants
-from ..store.monitoring.server import read_in_time
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -112,6 +110,9 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
         return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
 
     def read_timed(source: Any) -> dict[int, str] | None:
+        # The admin imports this module at startup, which must stay fast.
+        from ..store.monitoring.server import read_in_time  # noqa: PLC0415
+
         return read_in_time(get_connection(), lambda: read(source), timeout=timeout, may_scan=True)
 
     return (_ask_project(read_timed if timeout else read) if ids else None) or {}
@@ -150,6 +151,8 @@ def ids_of_model(after: int, limit: int) -> set[int] | None:
 
 def read_known_ids(after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` tenants with jobs, schedules or settings on a shard."""
+    from ..store.monitoring.lists import list_past_tenants  # noqa: PLC0415
+
     # No index of the unfinished jobs starts with the tenant.
     newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
     ids = set(newest[:_READ_AT_MOST])
