@@ -5,13 +5,14 @@ With ``DATABASE_URL`` and ``--reuse-db`` the tables are filled only once.
 
 from __future__ import annotations
 
+from datetime import timedelta
 from math import inf
 from statistics import median
 
 import psycopg
 import pytest
 
-from django_pgjobs.admin.common import timeouts
+from django_pgjobs.admin.common import tenancy, timeouts
 from django_pgjobs.administration.bulk import previews
 from tests.night import Night
 
@@ -46,6 +47,8 @@ def test_every_page_keeps_its_budget(admin_client, monkeypatch):
     monkeypatch.setattr(timeouts, "LONGEST", "0")
     monkeypatch.setattr(previews, "_SECONDS", inf)
     monkeypatch.setattr(previews, "_AT_ONCE", "0")
+    # No maintenance runs here, and on a slow machine the rounds outlast its answer.
+    monkeypatch.setattr(tenancy, "_TRUSTED_FOR", timedelta(days=365))
     over_budget, pages = [], NIGHT.pages()
     rounds = [[warm_cost_of(admin_client, one) for one in pages.values()] for _ in range(ROUNDS)]
 
