@@ -119,7 +119,7 @@ def test_an_open_breaker_is_reported_as_one_problem(post, connection):
     health = read_health(connection, get_settings())
 
     (problem,) = [one for one in health.problems if one.subject == "open breaker"]
-    assert problem.name in problem.text
+    assert "webhooks (down.example)" in problem.text
     assert " 1 job" in problem.text
     assert problem.name == 'webhooks/"down.example"'
 
