@@ -41,10 +41,12 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
                 break
             examined += found.examined
             selected += found.ids
-        rows = visible.filter(pk__in=selected).values_list("pk", "status")
+        rows = visible.filter(pk__in=selected).values_list("pk", "status", "claims")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
-        ids = [pk for pk, status in rows if status not in unaffected]
-        later = find_next_runs(get_connection(), ids if action == "cancel" else ()).keys() - ids
+        ids = {pk: claims for pk, status, claims in rows if status not in unaffected}
+        # Only a handler enqueues a next run.
+        have_run = [pk for pk, claims in ids.items() if claims and action == "cancel"]
+        later = find_next_runs(get_connection(), have_run).keys() - ids.keys()
         affected = list_affected(get_connection(), [*ids, *later], limit=_COUNTED)
         affected += [(pk, True) for pk in later]
         may_complete = action == "cancel" and any(row[1] == JobStatus.RUNNING for row in rows)
