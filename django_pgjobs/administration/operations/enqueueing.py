@@ -44,7 +44,8 @@ def enqueue_job(
     require(actor, ENQUEUE_JOB)
     check_reason(reason)
     definition = load_job(name)
-    if not is_own(actor, tenant := plain_tenant(tenant)):
+    tenant = plain_tenant(tenant)
+    if not is_own(actor, tenant):
         raise OperationError(f"You don't have access to tenant {tenant}.")
     try:
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
