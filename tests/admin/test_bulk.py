@@ -345,6 +345,14 @@ def test_a_blank_condition_selects_nothing(admin_client, name):
     assert ActiveJob.objects.exists()
 
 
+def test_a_blank_tenant_does_not_widen_another_condition(admin_client):
+    factories.pending_job(tenant_id=7)
+
+    admin_client.post(url("activejob", "purge") + "?queue=default&tenant=%20", {"reason": "Test."})
+
+    assert ActiveJob.objects.exists()
+
+
 def test_an_action_can_be_confirmed_in_the_repeated_dst_hour(admin_client, settings):
     settings.TIME_ZONE = "Europe/Vienna"
     factories.pending_job(created_at=datetime(2025, 1, 1, tzinfo=UTC))

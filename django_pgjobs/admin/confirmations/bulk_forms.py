@@ -55,7 +55,7 @@ class FilterForm(forms.Form):
 
     job = forms.CharField(required=False, max_length=255, strip=False)
     queue = forms.CharField(required=False, max_length=63, strip=False)
-    tenant = TenantField(required=False)
+    tenant = TenantField(required=False, strip=False)
     batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = StatusField()
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
