@@ -27,7 +27,7 @@ from ...conf import get_shards
 from ...exceptions import OperationError
 from ...models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ...parsing import convert_durations
-from ...parsing.tenants import plain_tenant
+from ...parsing.tenants import plain_tenant, tenant_problems
 from ...shards import on_shard, shard_of_tenant
 from ...store.administer import limit_lock_wait
 from ...store.maintenance.restores import advance_sequence
@@ -105,8 +105,7 @@ class TenantMove:
         for problem in convert_durations(self, "patience"):
             raise OperationError(problem)
         object.__setattr__(self, "tenant", plain_tenant(self.tenant))
-        is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
-        if not (is_tenant and is_own(self.actor, self.tenant)):
+        if tenant_problems(self.tenant) or not is_own(self.actor, self.tenant):
             raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
         if len({self.source, self.target} & get_shards().keys()) != len(self._both):
             raise OperationError(

@@ -13,7 +13,17 @@ from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
 from ...models import ActiveJob, Breaker, Limit
-from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, KEY, LIMIT, PAUSE, split_gate
+from ...schema.gate_names import (
+    BATCH,
+    BREAKER,
+    GROUP,
+    JOB,
+    KEY,
+    LIMIT,
+    PAUSE,
+    gate_label,
+    split_gate,
+)
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
 from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
@@ -118,7 +128,7 @@ def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: dateti
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
     breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
     if breaker is None:
-        return _over(job, _("breaker '%(name)s'") % {"name": Breaker(name=name).label})
+        return _over(job, _("breaker '%(name)s'") % {"name": gate_label(name)})
     return explain_breaker(job, breaker, now)
 
 
