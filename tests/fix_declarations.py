@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import job
+from django_pgjobs.administration.privacy.erased_tasks import SETTLE
 from django_pgjobs.definitions.registry import registry
 
 
@@ -12,6 +13,16 @@ from django_pgjobs.definitions.registry import registry
 def _discovered():
     """Discover first, or it could happen in a test that has replaced the registry's contents."""
     registry.discover()
+
+
+@pytest.fixture(autouse=True)
+def _without_celery_jobs_afterward():
+    """Unregister the jobs of a test's Celery app, whose hook would serve the next test's app."""
+    yield
+    if registry.peek(SETTLE):
+        for definition in registry.peek_definitions():
+            if definition.is_foreign:
+                registry.remove(definition)
 
 
 @pytest.fixture
