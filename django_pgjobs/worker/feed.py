@@ -26,12 +26,14 @@ from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
 from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import SPARE, Capacity, Turns, find_slow_surplus
+from .celery_queues import find_celery_queues
 from .claim.admission import Admission
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
 from .claim.context import ClaimContext
-from .claim.finder import WorkFinder, find_celery_queues
+from .claim.finder import WorkFinder
 from .claim.queue_order import QueueOrder
+from .declarations import Declarations
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
@@ -206,15 +208,14 @@ class Feed:
 
     def _new_admission(self, registry: Registry) -> Admission:
         settings = self._settings
+        queue, attempts = settings.default_queue, settings.default_max_attempts
+        hooks = partial(registry.hooks, queue=queue, max_attempts=attempts)
         return Admission(
-            registry=registry,
+            declared=Declarations(registry, hooks),
             worker_id=self._worker.id,
             unblocker=self.unblocker,
             room_in=self._worker.capacity.room,
             release=lambda jobs: end(self._attempts_of(jobs)),
-            hooks=lambda: registry.hooks(
-                queue=settings.default_queue, max_attempts=settings.default_max_attempts
-            ),
             find_slow=self._find_slow,
             prefetches=settings.prefetch,
         )

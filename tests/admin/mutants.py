@@ -117,8 +117,8 @@ MUTANTS = {
     ),
     "a permit that stays with a paused job": Mutant(
         "worker/claim/admission.py",
-        "if job.job_name in self._limited]",
-        "if job.job_name in self._limited and job.id not in refusals]",
+        "if job.job_name in self.declared.limited]",
+        "if job.job_name in self.declared.limited and job.id not in refusals]",
         "administration/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
     ),
     "moving jobs of another tenant": Mutant(

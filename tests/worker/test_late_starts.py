@@ -30,7 +30,7 @@ def run_last(worker, monkeypatch):
         monkeypatch.setattr(attempts, "monotonic", lambda: 0.0)
         claim(worker)
         monkeypatch.setattr(attempts, "monotonic", after.total_seconds)
-        registry = worker.feed.admission.registry
+        registry = worker.feed.admission.declared.registry
         execution = Execution(registry=registry, watch=DeadlineWatch(), grace=HOUR)
         execution.run(worker.feed.in_flight.all()[-1].together[0])
         worker.feed.finisher.take_step()
@@ -66,7 +66,9 @@ def test_a_job_that_may_run_after_its_expiry_is_not_requeued_again(run_last):
 
 
 def test_a_chunk_is_requeued_if_any_of_its_jobs_has_expired(worker, run_last):
-    worker.feed.admission.registry.add(JobDefinition(name="index", function=index, chunk=2))
+    worker.feed.admission.declared.registry.add(
+        JobDefinition(name="index", function=index, chunk=2)
+    )
     pending_job(job_name="index")
     pending_job(job_name="index", expires_at=server_now() + HOUR)
 

@@ -345,7 +345,7 @@ class TestMissingRows:
         with other.transaction():
             other.execute("SELECT FROM limits FOR UPDATE")
             worker.begin()
-        worker.admission._declare_at = 0.0
+        worker.admission.declared._store_at = 0.0
 
         worker.begin()
 
@@ -362,7 +362,7 @@ class TestMissingRows:
             assert worker.begin() == []
             assert held() == {"limit one": 3}
 
-        worker.admission._declare_at = 0.0
+        worker.admission.declared._store_at = 0.0
         worker.admission.prepare(connection)
         GateKeeper().run_once(connection, batch_size=10)
         assert len(worker.begin()) == 1

@@ -73,7 +73,9 @@ def test_a_job_that_has_taken_a_permit_stays_and_overtakes_no_other(worker):
 
 
 def test_a_chunk_is_not_split(worker):
-    worker.feed.admission.registry.add(JobDefinition(name="index", function=index, chunk=10))
+    worker.feed.admission.declared.registry.add(
+        JobDefinition(name="index", function=index, chunk=10)
+    )
     pending_jobs(10, job_name="index")
 
     claim(worker)

@@ -14,6 +14,7 @@ from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import EndedJob, Success, complete_jobs
 from django_pgjobs.store.gates.dependencies import gates_of
 from django_pgjobs.worker.claim.admission import Admission
+from django_pgjobs.worker.declarations import Declarations
 from django_pgjobs.worker.unblocker import Unblocker
 from tests.store import calls
 from tests.worker.claims import claimer
@@ -53,7 +54,7 @@ class Turns:
         self.claims = claimer(self.name)
         self.unblocker = Unblocker(lambda queue: 0, listen=False)
         self.admission = Admission(
-            registry=self.registry,
+            declared=Declarations(self.registry),
             worker_id=self.name,
             unblocker=self.unblocker,
             room_in=lambda queue: self.places,

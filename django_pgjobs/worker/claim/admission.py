@@ -15,7 +15,6 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final
@@ -24,14 +23,13 @@ import psycopg
 from psycopg import errors
 
 from ... import signals
-from ...definitions.declarations import list_declarations, settle_attempts
-from ...definitions.registry import Registry
+from ...definitions.declarations import settle_attempts
 from ...producer.gates.unblocking import cancel_late_children
+from ...producer.keys.debounce import update_outdated
 from ...schema.gate_names import BREAKER, GROUP, SUPERSEDED
 from ...store.breakers import check_breakers
 from ...store.children import check_children
 from ...store.claim import ClaimedJob
-from ...store.enqueue import KeyPolicy, NewJob, store_declarations
 from ...store.execute import JobId, WorkerId
 from ...store.expiry import expire_retries, find_late_retries
 from ...store.gates.admission import (
@@ -41,13 +39,11 @@ from ...store.gates.admission import (
     admit_by_groups,
     admit_by_limits,
     block_jobs,
-    declare_limits,
     reserve_limits,
 )
-from ...store.gates.hooks import DeclaredHook, declare_hooks
-from ...store.gates.unblocking import record_changes
-from ...store.keys import Outdated, keep_debounced, lock_outdated
-from ...store.replacement import find_superseded, replace_jobs
+from ...store.keys import keep_debounced
+from ...store.replacement import find_superseded
+from ..declarations import Declarations
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -58,9 +54,6 @@ Connection = psycopg.Connection[Any]
 _SHORT_LOCK_TIMEOUT: Final = "100ms"
 _SHORT_TIMEOUT_FOR: Final = 60.0
 
-#: Seconds between attempts to store the limits, hooks and options that the code declares.
-_DECLARE_EVERY: Final = 5.0
-
 #: Maximum size of a claim that is enlarged to get past blocked jobs.
 _MAX_REACH: Final = 200
 
@@ -70,66 +63,31 @@ class Admission:
     """Lets claimed jobs start, or blocks them at a gate. For the claimer's thread.
 
     Attributes:
-        registry: Declares each job's limits. It may grow while the worker runs.
         room_in: Returns how many jobs the worker may claim from a queue, including prefetch.
         release: Requeues jobs that can neither start nor be blocked, because their row is locked
             or their cancellation was requested.
-        hooks: Returns the declared hooks, which are stored before their jobs start.
         find_slow: Returns the last of some jobs, if they would wait too long for a slot.
         prefetches: If False, no claim exceeds the room: admitted jobs would wait for a slot.
     """
 
-    registry: Registry
+    declared: Declarations
     worker_id: WorkerId
     unblocker: Unblocker
     room_in: Callable[[str], int]
     release: Callable[[list[ClaimedJob]], object]
-    hooks: Callable[[], Sequence[DeclaredHook]] = list
     find_slow: Callable[[list[ClaimedJob]], list[ClaimedJob]] = lambda jobs: []
     prefetches: bool = True
     _reach: int = 0
     _short_timeout_until: float = 0.0
 
     def __post_init__(self) -> None:
-        self._strays = StrayFinder(self.registry)
-        self._read_registry()
-
-    def _read_registry(self) -> None:
-        # Read the version first, so that anything added from now on is picked up next time.
-        self._version = self.registry.version
-        named = [(name, one) for one in self.registry for name in one.names]
-        self._limited = {name: one for name, one in named if one.limits}
-        self._debounced = {name for name, one in named if one.debounce}
-        self._guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
-        self._declared = self._limits = self.registry.limits()
-        self._hooks = self.hooks()
-        self._options = list_declarations(self.registry)
-        self._declare_at = 0.0
+        self._strays = StrayFinder(self.declared.registry)
 
     def prepare(self, connection: Connection) -> None:
         """Store what is newly declared, and unblock jobs whose limits have permits."""
-        if (self._limits or self._hooks or self._options) and monotonic() >= self._declare_at:
-            self._declare_at = monotonic() + _DECLARE_EVERY
-            self._declare(connection)
+        self.declared.store_if_due(connection)
         self.unblocker.unblock_due(connection)
         self._strays.look(connection)
-
-    def _declare(self, connection: Connection) -> None:
-        # If another session has locked a row, its stored values apply until it can be written.
-        if self._limits:
-            with suppress(errors.LockNotAvailable):
-                locked = declare_limits(connection, self._limits)
-                self._limits = [limit for limit in self._limits if limit.name in locked]
-        if self._hooks:
-            with suppress(errors.LockNotAvailable):
-                declare_hooks(connection, self._hooks)
-                self._hooks = []
-        if self._options:
-            with suppress(errors.LockNotAvailable):
-                # A role with the grants of an older release leaves this to migrate.
-                with suppress(errors.InsufficientPrivilege):
-                    store_declarations(connection, self._options)
-                self._options = []
 
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``.
@@ -162,9 +120,9 @@ class Admission:
             self.unblocker.wake_others(connection, jobs[0].queue_name, len(slow))
         if self.prefetches and not is_bypass:
             self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
-        if self._debounced:
-            update_outdated(connection, [j.id for j in jobs if j.job_name in self._debounced])
-            if starting := [job.id for job in admitted if job.job_name in self._debounced]:
+        if debounced := self.declared.debounced:
+            update_outdated(connection, [j.id for j in jobs if j.job_name in debounced])
+            if starting := [job.id for job in admitted if job.job_name in debounced]:
                 keep_debounced(connection, starting)
         return admitted
 
@@ -185,23 +143,12 @@ class Admission:
             jobs = [job for job in jobs if job.id not in late]
         return jobs
 
-    def _load(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
-        """Import the modules of unknown jobs, and store the limits and hooks they declare.
-
-        The handler's thread would import them too, but too late to apply a limit.
-        """
-        for name in {job.job_name for job in jobs}:
-            self.registry.load(name)
-        if self._version != self.registry.version:
-            self._read_registry()
-            self._declare(connection)
-
     def _ask(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> dict[JobId, Refusal]:
-        self._load(connection, jobs)
+        self.declared.load(connection, {job.job_name for job in jobs})
         for job in jobs:
             if job.meta:
-                settle_attempts(job, self.registry.peek(job.job_name))
-        refuse_superseded(connection, jobs)
+                settle_attempts(job, self.declared.registry.peek(job.job_name))
+        _refuse_superseded(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
         # Check groups even behind an open breaker: only a group's next job can be the probe.
@@ -212,7 +159,7 @@ class Admission:
         ]
         # Including those of refused jobs: one may have been unblocked to use a free permit, which
         # must then go to the next job in line.
-        limited = [job for job in jobs if job.job_name in self._limited]
+        limited = [job for job in jobs if job.job_name in self.declared.limited]
         limits = [entry for job in limited for entry in self._limits_of(job)]
         if not groups and not limits:
             return refusals
@@ -255,7 +202,7 @@ class Admission:
         """Check keyed breakers. The claim only checks breakers that cover all jobs of a name."""
         guarded, names, declared = {}, {}, {}
         for job in jobs:
-            definition = self._guarded.get(job.job_name)
+            definition = self.declared.guarded.get(job.job_name)
             if definition and definition.breaker and not job.refused_by:
                 arguments = gate_arguments(definition, job)
                 job.breaker = names[job.id] = definition.breaker.name_for(job.tenant_id, arguments)
@@ -275,12 +222,10 @@ class Admission:
             return
         for job in jobs:
             job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
-        if not self._limits:
-            # The row was stored earlier, so it has been deleted since.
-            self._limits, self._declare_at = self._declared, 0.0
+        self.declared.note_missing_limit()
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
-        definition = self._limited[job.job_name]
+        definition = self.declared.limited[job.job_name]
         arguments, attempt = gate_arguments(definition, job), (job.id, job.fence_token)
         return [
             Entry(*attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments))
@@ -322,40 +267,10 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
         job.gates = gates.get(job.id, [])
 
 
-# Keep a job with older arguments from running after one with newer ones and the same key.
-
-
-def refuse_superseded(connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
+def _refuse_superseded(connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
     """Mark the jobs that are superseded. An ordinary job's first claim needs no query."""
     suspects = {
         job.id: job for job in jobs if job.claims > 1 or (job.meta and '"key_gate"' in job.meta)
     }
     for job_id in find_superseded(connection, suspects) if suspects else ():
         suspects[job_id].refused_by = SUPERSEDED
-
-
-def update_outdated(connection: Connection, ids: Sequence[JobId]) -> None:
-    """Copy the latest arguments to the jobs that still wait with these debounced jobs' keys."""
-    # Outdated jobs are rare, so check once before paying for a transaction.
-    if not ids or not lock_outdated(connection, ids):
-        return
-    with connection.transaction():
-        changes = {job.id: _as_replacement(job) for job in lock_outdated(connection, ids)}
-        changed = replace_jobs(connection, changes)
-        record_changes(connection, {gate for one in changed for gate in one.gates})
-
-
-def _as_replacement(job: Outdated) -> NewJob:
-    # These placeholders are ignored: a replaced job keeps its queue, priority and attempts.
-    return NewJob(
-        job_name=job.job_name,
-        queue="",
-        tenant_id=job.tenant_id,
-        priority=0,
-        payload=job.payload,
-        payload_version=job.payload_version,
-        max_attempts=1,
-        group_key=job.group_key,
-        meta=job.meta,
-        key_policy=KeyPolicy(replaces=True),
-    )

@@ -2,23 +2,15 @@
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from math import inf
 from time import monotonic
 from typing import Final
 
-from ...definitions.registry import Registry
-from ...states import SETTLE_QUEUE
-from ...store.celery_tasks import is_task_next
 from ...store.claim import find_work_left, list_queues, poll_queues, stage_jobs
-from ...store.execute import Executor
-from ..options import WorkerOptions
+from ..celery_queues import CeleryQueues
 from .context import ClaimContext
-
-logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds between searches for undeclared queues.
 DISCOVER_EVERY: Final = 5.0
@@ -30,9 +22,6 @@ _MAX_STAGED: Final = 1_000
 
 #: The most queues that a poll reads. Other workers may serve thousands.
 _MAX_POLLED: Final = 20
-
-#: Seconds until an undeclared queue that had a Celery task is checked again.
-_RECHECK_AFTER: Final = 30.0
 
 
 @dataclass(slots=True)
@@ -107,38 +96,3 @@ class WorkFinder:
         """Return whether a job could run now even though no claim has found it."""
         queues = None if self.discovers_queues and not self.left else self.context.order.names
         return find_work_left(self.context.session.connection, queues)
-
-
-@dataclass(slots=True)
-class CeleryQueues:
-    """The queues that only tasks declare, and undeclared ones to which a call has sent a task."""
-
-    declared: frozenset[str]
-    _found: dict[str, float] = field(default_factory=dict)
-
-    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
-        """Return those of some newly discovered queues that are known not to be Celery's."""
-        now = monotonic()
-        self._found = {name: at for name, at in self._found.items() if now < at + _RECHECK_AFTER}
-        unknown = sorted(set(queues).difference(self.declared, self._found))
-        answers = {queue: is_task_next(connection, queue) for queue in unknown}
-        self._found |= {queue: now for queue in unknown if answers[queue]}
-        return [queue for queue in unknown if answers[queue] is False]
-
-
-def find_celery_queues(options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
-    """Return the queues that a worker leaves alone, or None if it has no reason to."""
-    if options.queues is not None or options.settings.serve_celery_queues:
-        return None
-    of_tasks = {one.queue for one in registry if one.is_foreign and one.queue} - {SETTLE_QUEUE}
-    default = options.settings.default_queue
-    of_jobs = {one.queue or default for one in registry if not one.is_foreign}
-    for queue in sorted(of_tasks & of_jobs):
-        logger.warning(
-            "jobs and Celery tasks share a queue, so this worker runs both. To leave the tasks to "
-            "celery worker, give the jobs another queue or PGJOBS['DEFAULT_QUEUE']: queue=%s",
-            queue,
-        )
-    if left := of_tasks - of_jobs:
-        logger.info("queues are left to celery worker: queues=%s", ",".join(sorted(left)))
-    return CeleryQueues(frozenset(left)) if of_tasks else None

@@ -91,27 +91,18 @@ class QueueOrder:
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())
+        queues = sorted(self.rank(self.active), key=lambda one: now < self._empty_until[one])
         if self.is_strict:
-            return sorted(
-                self.active, key=lambda queue: (now < self._empty_until[queue], self._ranks[queue])
-            )
+            return queues
         # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
         if self._has_just_preferred:
             preferred = None
         self._has_just_preferred = preferred is not None
-        return sorted(
-            self.active,
-            key=lambda queue: (
-                queue != preferred,
-                not (expects and queue in self.refilled),
-                now < self._empty_until[queue],
-                self._positions[queue],
-                self._ranks[queue],
-            ),
-        )
+        expected = self.refilled if expects else ()
+        return sorted(queues, key=lambda one: (one != preferred, one not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
-        """Return the served ones of ``queues``, which are known to have jobs, by their turn."""
+        """Return the served ones of ``queues``, in the order of their turns."""
         return sorted(
             self.served.intersection(queues),
             key=lambda one: (0.0 if self.is_strict else self._positions[one], self._ranks[one]),

@@ -1,0 +1,55 @@
+"""The queues that ``pgjobs_worker`` leaves to ``celery worker``."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Final
+
+from ..definitions.registry import Registry
+from ..states import SETTLE_QUEUE
+from ..store.celery_tasks import is_task_next
+from ..store.execute import Executor
+from .options import WorkerOptions
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: Seconds until an undeclared queue that had a Celery task is checked again.
+_RECHECK_AFTER: Final = 30.0
+
+
+@dataclass(slots=True)
+class CeleryQueues:
+    """The queues that only tasks declare, and undeclared ones to which a call has sent a task."""
+
+    declared: frozenset[str]
+    _found: dict[str, float] = field(default_factory=dict)
+
+    def exclude(self, connection: Executor, queues: Iterable[str]) -> list[str]:
+        """Return those of some newly discovered queues that are known not to be Celery's."""
+        now = monotonic()
+        self._found = {name: at for name, at in self._found.items() if now < at + _RECHECK_AFTER}
+        unknown = sorted(set(queues).difference(self.declared, self._found))
+        answers = {queue: is_task_next(connection, queue) for queue in unknown}
+        self._found |= {queue: now for queue in unknown if answers[queue]}
+        return [queue for queue in unknown if answers[queue] is False]
+
+
+def find_celery_queues(options: WorkerOptions, registry: Registry) -> CeleryQueues | None:
+    """Return the queues that a worker leaves alone, or None if it has no reason to."""
+    if options.queues is not None or options.settings.serve_celery_queues:
+        return None
+    of_tasks = {one.queue for one in registry if one.is_foreign and one.queue} - {SETTLE_QUEUE}
+    default = options.settings.default_queue
+    of_jobs = {one.queue or default for one in registry if not one.is_foreign}
+    for queue in sorted(of_tasks & of_jobs):
+        logger.warning(
+            "jobs and Celery tasks share a queue, so this worker runs both. To leave the tasks to "
+            "celery worker, give the jobs another queue or PGJOBS['DEFAULT_QUEUE']: queue=%s",
+            queue,
+        )
+    if left := of_tasks - of_jobs:
+        logger.info("queues are left to celery worker: queues=%s", ",".join(sorted(left)))
+    return CeleryQueues(frozenset(left)) if of_tasks else None

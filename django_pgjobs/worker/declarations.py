@@ -1,0 +1,80 @@
+"""Keep the database informed of the limits, hooks and options that a worker's code declares."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from time import monotonic
+from typing import Final
+
+from psycopg import errors
+
+from ..definitions.declarations import list_declarations
+from ..definitions.registry import Registry
+from ..store.enqueue import store_declarations
+from ..store.execute import Executor
+from ..store.gates.admission import declare_limits
+from ..store.gates.hooks import DeclaredHook, declare_hooks
+
+#: Seconds between tries, while a row is locked.
+_STORE_EVERY: Final = 5.0
+
+
+class Declarations:
+    """Follows a registry, which may grow while the worker runs, and stores what is new."""
+
+    def __init__(
+        self, registry: Registry, list_hooks: Callable[[], Sequence[DeclaredHook]] = list
+    ) -> None:
+        self.registry, self._list_hooks = registry, list_hooks
+        self._read()
+
+    def load(self, connection: Executor, job_names: Iterable[str]) -> None:
+        """Import the modules of unknown jobs, and store what they declare.
+
+        The handler's thread would import them too, but too late to apply a limit.
+        """
+        for name in job_names:
+            self.registry.load(name)
+        if self._version != self.registry.version:
+            self._read()
+            self._store(connection)
+
+    def store_if_due(self, connection: Executor) -> None:
+        """Store what is still unstored, which is usually nothing."""
+        if (self._limits or self._hooks or self._options) and monotonic() >= self._store_at:
+            self._store_at = monotonic() + _STORE_EVERY
+            self._store(connection)
+
+    def note_missing_limit(self) -> None:
+        """Store the limits again if all were stored, because a row has been deleted since."""
+        if not self._limits:
+            self._limits, self._store_at = self.registry.limits(), 0.0
+
+    def _read(self) -> None:
+        # Read the version first, so that anything added from now on is picked up next time.
+        self._version = self.registry.version
+        named = [(name, one) for one in self.registry for name in one.names]
+        self.limited = {name: one for name, one in named if one.limits}
+        self.debounced = {name for name, one in named if one.debounce}
+        self.guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
+        self._limits, self._hooks = self.registry.limits(), self._list_hooks()
+        self._options = list_declarations(self.registry)
+        self._store_at = 0.0
+
+    def _store(self, connection: Executor) -> None:
+        # If another session has locked a row, its stored values apply until it can be written.
+        if self._limits:
+            with suppress(errors.LockNotAvailable):
+                locked = declare_limits(connection, self._limits)
+                self._limits = [limit for limit in self._limits if limit.name in locked]
+        if self._hooks:
+            with suppress(errors.LockNotAvailable):
+                declare_hooks(connection, self._hooks)
+                self._hooks = []
+        if self._options:
+            with suppress(errors.LockNotAvailable):
+                # A role with the grants of an older release leaves this to migrate.
+                with suppress(errors.InsufficientPrivilege):
+                    store_declarations(connection, self._options)
+                self._options = []
