@@ -25,7 +25,7 @@ SELECT dead.fingerprint,
     dead.job_name,
     min(dead.error_class) AS error_class,
     count(*)::integer AS jobs,
-    coalesce(array_agg(DISTINCT dead.tenant_id) FILTER (WHERE dead.tenant_id <> 0), '{}') AS tenants,
+    @tenants_of(dead) AS tenants,
     clock_timestamp() - min(dead.completed_at) AS first_age,
     clock_timestamp() - max(dead.completed_at) AS last_age,
     bool_or(
@@ -95,7 +95,7 @@ SELECT job.job_name,
     coalesce((array_agg(@without_advice(refused.error_message) ORDER BY refused.finished_at DESC))[1], '') AS reason,
     (array_agg(refused.error_class ORDER BY refused.finished_at DESC))[1] AS error_class,
     count(DISTINCT job.id)::integer AS jobs,
-    coalesce(array_agg(DISTINCT job.tenant_id) FILTER (WHERE job.tenant_id <> 0), '{}') AS tenants,
+    @tenants_of(job) AS tenants,
     clock_timestamp() - min(coalesce(job.started_at, job.created_at)) AS age,
     bool_or(refused.has_more) AS has_more
 FROM refused

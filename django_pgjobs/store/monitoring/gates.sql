@@ -10,7 +10,7 @@ SELECT breakers.name,
 FROM breakers
 CROSS JOIN LATERAL (
     SELECT coalesce(sum(tenant.jobs), 0)::integer AS jobs,
-        coalesce(array_agg(tenant.tenant_id) FILTER (WHERE tenant.tenant_id <> 0), '{}') AS tenants
+        @tenants_of(tenant) AS tenants
     FROM (
         SELECT first.tenant_id,
             count(*) AS jobs

@@ -207,7 +207,7 @@ found AS (
 )
 SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,
-    coalesce(array_agg(found.tenant_id) FILTER (WHERE found.tenant_id <> 0), '{}') AS tenants,
+    @tenants_of(found) AS tenants,
     clock_timestamp() - min(found.ungated_at) AS ungated_age
 FROM found
 GROUP BY found.queue_name

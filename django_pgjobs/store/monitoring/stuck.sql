@@ -232,7 +232,7 @@ grouped AS MATERIALIZED (
         array_agg(attempt.finished_at) AS times,
         count(job.id)::integer AS jobs,
         sum(count(*)) OVER (PARTITION BY kinds.fingerprint) >= %(most)s::integer AS has_more,
-        coalesce(array_agg(DISTINCT job.tenant_id) FILTER (WHERE job.tenant_id <> 0), '{}') AS tenants,
+        @tenants_of(job) AS tenants,
         coalesce(max(attempt.attempt) FILTER (WHERE job.id IS NOT NULL), 0) AS attempts,
         min(job.started_at) AS started_at,
         min(job.queue_name) AS queue_name

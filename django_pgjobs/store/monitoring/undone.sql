@@ -10,7 +10,7 @@ SELECT job.queue_name,
     job.job_name,
     count(*)::integer AS jobs,
     sum(count(*)) OVER () >= %(most)s::integer AS has_more,
-    coalesce(array_agg(DISTINCT job.tenant_id) FILTER (WHERE job.tenant_id <> 0), '{}') AS tenants,
+    @tenants_of(job) AS tenants,
     coalesce(max(@cause_gate(job)), '') AS gate,
     statement_timestamp() - min(job.completed_at) AS first_age,
     statement_timestamp() - max(job.completed_at) AS last_age

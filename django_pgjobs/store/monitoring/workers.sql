@@ -65,7 +65,7 @@ SELECT job_workers.worker_id,
 FROM job_workers
 CROSS JOIN LATERAL (
     SELECT count(*)::integer AS running,
-        coalesce(array_agg(DISTINCT jobs_active.tenant_id) FILTER (WHERE jobs_active.tenant_id <> 0), '{}') AS tenants,
+        @tenants_of(jobs_active) AS tenants,
         array_agg(jobs_active.job_name ORDER BY jobs_active.losses DESC, jobs_active.id) AS job_names,
         max(jobs_active.lease_expires) AS lease_expires
     FROM jobs_active

@@ -17,3 +17,6 @@ tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at
 
 -- outcome_columns(job): where a row of jobs_completed is, and what its batch and its dependents keep of it.
 @job.id, @job.completed_at, @job.tenant_id, @job.batch_id, @job.job_name, @job.status, @job.fingerprint, @job.result
+
+-- tenants_of(job): an aggregate of the distinct tenant ids, without the 0 of jobs that have no tenant.
+coalesce(array_agg(DISTINCT @job.tenant_id) FILTER (WHERE @job.tenant_id <> 0), '{}')
