@@ -7,6 +7,8 @@ import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
+from functools import lru_cache
+from time import monotonic
 from typing import Any, Final, TypeVar
 
 from django.db import connections, models, transaction
@@ -120,9 +122,18 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
 
 def _rows_of(model: Any, ids: list[int]) -> dict[int, Any]:
     keys = _keys.get(model, {}) if _is_hashed(model) else {pk: pk for pk in ids}
-    keys = keys if keys.keys() >= set(ids) else _read_keys(model)
+    missing = _missing_ids(model, monotonic() // 60)
+    if unknown := set(ids) - keys.keys() - missing:
+        keys = _read_keys(model)
+        missing.update(unknown - keys.keys())
     rows = model._default_manager.in_bulk([keys[pk] for pk in ids if pk in keys])
     return {pk: rows.get(keys.get(pk)) for pk in ids}
+
+
+@lru_cache(1)
+def _missing_ids(model: Any, minute: float) -> set[int]:
+    """Return the ids that had no row in this minute. A deleted tenant costs one search in each."""
+    return set()
 
 
 def _is_hashed(model: Any) -> bool:

@@ -19,6 +19,7 @@ from django_pgjobs import ScheduleOptions, monitoring, operations, tenant_number
 from django_pgjobs.conf import get_settings, get_shards
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
+from django_pgjobs.observability import tenant_names
 from django_pgjobs.observability.jobs.obstacles import find_ahead
 from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
 from django_pgjobs.producer.options import EnqueueOptions
@@ -99,6 +100,20 @@ def test_a_uuid_or_an_instance_stands_for_its_id(given, tenant):
     assert operations.UnfinishedFilter(tenant=given).tenant == tenant
     assert ActiveJob.objects.of_tenant(given).get().pk == job.pk
     assert monitoring.error_groups(tenants=[given]) == []
+
+
+def test_a_tenant_without_a_row_is_searched_once_a_minute(jobs, monkeypatch):
+    late, new = Organization(UUID(int=3), "Late"), Organization(UUID(int=4), "New")
+    late_id, new_id = tenant_number(late.pk), tenant_number(new.pk)
+    monkeypatch.setattr(tenant_names, "monotonic", lambda: 0.0)
+    assert tenant_names.names_of([late_id]) == {}
+
+    new.save()
+    assert tenant_names.names_of([late_id, new_id]) == {new_id: "New"}
+    late.save()
+    assert tenant_names.names_of([late_id]) == {}
+    monkeypatch.setattr(tenant_names, "monotonic", lambda: 60.0)
+    assert tenant_names.names_of([late_id]) == {late_id: "Late"}
 
 
 def test_an_unsaved_instance_is_refused():
