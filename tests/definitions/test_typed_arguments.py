@@ -7,6 +7,8 @@ from datetime import datetime
 from decimal import Decimal
 from enum import Enum, StrEnum
 from io import StringIO
+from ipaddress import IPv4Address
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
@@ -161,6 +163,32 @@ def test_a_plain_value_is_never_converted(annotated, seen, annotation, given, re
     assert repr(seen) == repr([received])
 
 
+class Endpoint(pydantic.BaseModel):
+    urls: list[pydantic.HttpUrl]
+    address: IPv4Address | None = None
+    path: Path | None = None
+
+
+Sizes = pydantic.RootModel[list[Size]]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "given"),
+    [
+        (Endpoint, Endpoint(urls=["https://example.com/a?b=1"], address="192.0.2.1", path="a/b")),
+        (Sizes, Sizes([Size.LARGE])),
+        (list[Order | Line | Size], [LINE, Size.LARGE, ORDER]),
+        (tuple[Line, int, Size], (LINE, 1, Size.LARGE)),
+        (tuple[Size, ...], (Size.SMALL, Size.LARGE, Size.SMALL)),
+    ],
+)
+def test_pydantic_types_unions_and_tuples_arrive_equal(annotated, seen, annotation, given):
+    annotated(annotation).enqueue(given)
+    run_jobs()
+
+    assert seen == [given]
+
+
 def cyclic():
     line = Line("a")
     line.parts.append(line)
@@ -173,6 +201,7 @@ def cyclic():
         (Any, LINE, "needs an annotation"),
         ("Unimported", Size.LARGE, "imported at run time"),
         (Line, Gift("a"), "would not arrive equal"),
+        (Line | Gift, Gift("a"), "would not arrive equal"),
         (Line, cyclic(), "would not arrive equal"),
         (Line, Size.LARGE, "not a valid Line"),
         (Doubled, Doubled(number=1), "validators"),

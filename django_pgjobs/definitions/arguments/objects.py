@@ -6,14 +6,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum, EnumType
+from itertools import cycle
 from types import UnionType
-from typing import Any, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload
 from .codec import Typed, from_json, to_json
 from .payloads import encode_payload
 from .signatures import annotation_of
+
+_COLLECTIONS: Final = (list, tuple, set, frozenset)
 
 
 def to_storable(function: Callable[..., Any], name: str, value: Any) -> Any:
@@ -52,23 +55,43 @@ def classes_in(annotation: Any) -> list[Any]:
     return [one for part in get_args(annotation) for one in classes_in(part)]
 
 
-def to_data(value: Any) -> Any:
+def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any:
     """Replace models and dataclasses with dicts, and enum members with their values."""
     if isinstance(value, Enum):
         return to_data(value.value)
     if hasattr(kind := type(value), "model_fields"):
-        # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
-        aliases = {name: field.validation_alias for name, field in kind.model_fields.items()}
-        return {
-            alias if isinstance(alias := aliases.get(name), str) else name: to_data(item)
-            for name, item in value
-            if item is not None or name in value.model_fields_set
-        }
+        return _data_of_model(value)
     if is_dataclass(kind):
-        return {one.name: to_data(getattr(value, one.name)) for one in fields(kind) if one.init}
+        names = [one.name for one in fields(kind) if one.init]
+        return {name: to_data(getattr(value, name), leaf) for name in names}
     if kind is dict:
-        return {to_data(key): to_data(item) for key, item in value.items()}
-    return kind(map(to_data, value)) if kind in (list, tuple, set, frozenset) else value
+        return {to_data(key, leaf): to_data(item, leaf) for key, item in value.items()}
+    return kind(to_data(item, leaf) for item in value) if kind in _COLLECTIONS else leaf(value)
+
+
+def _data_of_model(model: Any) -> Any:
+    # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
+    if getattr(model, "__pydantic_root_model__", False):
+        return to_data(model.root, _data_of_field)
+    aliases = {name: field.validation_alias for name, field in type(model).model_fields.items()}
+    keys = {name: alias for name, alias in aliases.items() if isinstance(alias, str)}
+    return {
+        keys.get(name, name): to_data(item, _data_of_field)
+        for name, item in model
+        if item is not None or name in model.model_fields_set
+    }
+
+
+def _data_of_field(value: Any) -> Any:
+    """Return pydantic's JSON for what we can't store, such as a URL. It would mask a secret."""
+    from pydantic_core import to_jsonable_python  # noqa: PLC0415
+
+    with suppress(InvalidPayload):
+        to_json(value, ("field",))
+        return value
+    with suppress(Exception):
+        return value if hasattr(value, "get_secret_value") else to_jsonable_python(value)
+    return value
 
 
 def _build(data: Any, annotation: Any) -> Any:  # noqa: PLR0911
@@ -76,11 +99,11 @@ def _build(data: Any, annotation: Any) -> Any:  # noqa: PLR0911
         return data
     kind, parts = get_origin(annotation) or annotation, get_args(annotation)
     if kind in (Union, UnionType):
-        return _build(data, next(filter(classes_in, parts)))
+        return _build_first(data, *filter(classes_in, parts))
     if kind not in classes and isinstance(data, dict):
         return {_build(key, parts[0]): _build(item, parts[1]) for key, item in data.items()}
-    if kind not in classes and type(data) in (list, tuple, set, frozenset):
-        return type(data)(_build(item, parts[0]) for item in data)
+    if kind not in classes and type(data) in _COLLECTIONS:
+        return type(data)(map(_build, data, cycle(one for one in parts if one is not ...)))
     if isinstance(kind, type) and is_dataclass(kind) and isinstance(data, dict):
         hints = get_type_hints(kind)
         return kind(**{name: _build(item, hints.get(name)) for name, item in data.items()})
@@ -91,6 +114,14 @@ def _build(data: Any, annotation: Any) -> Any:  # noqa: PLR0911
         if isinstance(kind, EnumType):
             return kind(data)
     raise TypeError(f"this {type(data).__name__} is not a valid {kind.__name__}.")
+
+
+def _build_first(data: Any, *members: Any) -> Any:
+    """Build the first member of a union that the data fits."""
+    for member in members[:-1]:
+        with suppress(TypeError, ValueError):
+            return _build(data, member)
+    return _build(data, members[-1])
 
 
 def without_values(error: Exception) -> str:
