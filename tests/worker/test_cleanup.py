@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 
 import pytest
@@ -101,3 +102,32 @@ def test_a_loop_that_has_no_safe_point_on_python_3_11_still_ends(impatient):
 
     assert handler.ended_with is JobTimeout
     assert not faults or sys.version_info < (3, 12)
+
+
+TRACED = """
+import sys, threading, django
+django.setup()
+from django_pgjobs.worker.run.stopping.interrupts import Interrupt
+blocked, started = threading.Lock(), threading.Event()
+blocked.acquire()
+def handler():
+    try:
+        started.set()
+        blocked.acquire()
+    except TimeoutError:
+        print("interrupted")
+thread = threading.Thread(target=handler)
+thread.start()
+started.wait()
+sys.settrace(lambda *args: None)
+Interrupt(thread.ident, TimeoutError, threading.Lock(), lambda: True).send()
+blocked.release()
+thread.join()
+"""
+
+
+@pytest.mark.process
+def test_a_traced_thread_goes_on_while_a_blocked_handler_has_yet_to_get_its_exception():
+    printed = subprocess.check_output([sys.executable, "-c", TRACED], timeout=PATIENCE, text=True)
+
+    assert printed == "interrupted\n"

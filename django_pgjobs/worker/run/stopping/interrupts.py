@@ -124,6 +124,7 @@ class Interrupt:
 
     def _try(self, trap: Trap) -> bool:
         target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
+        sender = ctypes.c_ulong(threading.get_ident())
         if not (frames := frames_of_thread(self.thread_id)):
             return True
         position = frames[0].f_lasti
@@ -136,6 +137,13 @@ class Interrupt:
             frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position
         ):
             _set_async_exception(target, kind)
+            if sys.version_info < (3, 12):
+                # Until some thread receives an exception, each one that coverage.py or a debugger
+                # traces spins at its next call. So receive one here, before calling any function.
+                try:  # noqa: SIM105
+                    _set_async_exception(sender, ctypes.py_object(InterruptedError))
+                except InterruptedError:
+                    pass
             return True
         return False
 
