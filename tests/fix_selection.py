@@ -44,9 +44,15 @@ FEATURES = (
     "management/test_enqueue.py",
     "observability/test_health.py",
     "outbox/test_publishing.py",
+    "output/test_discarding.py",
     "output/test_writing.py",
+    "shards/test_job_columns.py",
+    "shards/test_replaced_workflows.py",
     "shards/test_routing.py",
+    "shards/test_steps.py",
+    "shards/test_turns.py",
     "testing/test_assertions.py",
+    "testing/test_chunks.py",
 )
 
 QUICK = {path for pattern in (*CORE, *FEATURES) for path in TESTS.glob(pattern)}
