@@ -22,6 +22,7 @@ from kombu.common import Broadcast
 
 from django_pgjobs import job
 from django_pgjobs.celery.broker.options import TransportOptions
+from django_pgjobs.celery.loading import add_scheme
 from django_pgjobs.celery.messages import read_call, task_id_of
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
@@ -99,6 +100,8 @@ class TestMessages:
             Consumer(broker, [Queue("celery")]).consume()
 
     def test_the_transport_has_a_url(self, app):
+        # Startup does this for a site that names its app, but the tests name it afterward.
+        add_scheme()
         with Connection("pgjobs://") as broker:
             tasks.add.apply_async((1, 2), connection=broker)
 
