@@ -22,6 +22,7 @@ from django_pgjobs.models import ActiveJob, CronSchedule, Quota, TenantConfig
 from django_pgjobs.observability import tenant_names
 from django_pgjobs.observability.jobs.obstacles import find_ahead
 from django_pgjobs.observability.status.health import read_health, read_problems_of_tenants
+from django_pgjobs.observability.status.problems import Kind, describe, name_tenants
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories
@@ -269,6 +270,16 @@ def test_a_name_that_ends_with_a_period_gets_no_second_one(jobs):
     (problem,) = read_problems_of_tenants(connection, get_settings(), [VINYL_ID])
 
     assert problem.detail.startswith("Affects tenant Globex, Inc. ")
+
+
+@pytest.mark.parametrize("has_more", [False, True])
+def test_the_only_tenant_of_a_sample_is_named_with_a_doubt(jobs, has_more):
+    sample = describe("", kind=Kind.DEAD_JOBS, tenants=[TEA_ID], has_more=has_more)
+
+    (problem,) = name_tenants([sample])
+
+    assert "Tea Shop" in problem.detail
+    assert ("others" in problem.detail) == has_more
 
 
 def test_a_place_in_line_ends_with_one_period(jobs):

@@ -106,7 +106,7 @@ class Problem:
         name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
         is_error: True if jobs are dead or late; otherwise the problem is a warning.
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
-        tenant_id: the affected tenant, if there is only one. ``name_tenants`` puts it in words.
+        tenant_id: the affected tenant, if only one is known. ``name_tenants`` puts it in words.
         age: how long the problem has lasted, if known.
         key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
         cause: the key of the problem that would explain this one.
@@ -170,9 +170,10 @@ def describe(
     ``tenants`` are ids. ``has_more`` says that they are those of only some of the jobs.
     """
     ids = set(fields.pop("tenants", ())) - {0}
-    sole = {"tenant_id": min(ids)} if len(ids) == 1 and not has_more else {}
+    sole = {"tenant_id": min(ids)} if len(ids) == 1 else {}
     extent = _extent(0 if sole else len(ids), fields.get("age"), has_more=has_more)
-    detail = " ".join(filter(None, [extent, *sentences]))
+    doubt = _("Not all jobs were checked, so there may be others.") if sole and has_more else ""
+    detail = " ".join(filter(None, [doubt, extent, *sentences]))
     return Problem(text, detail, kind=kind, tenants=len(ids), **fields | sole)
 
 
