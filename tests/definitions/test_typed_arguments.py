@@ -9,7 +9,7 @@ from enum import Enum, StrEnum
 from io import StringIO
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -187,6 +187,49 @@ def test_pydantic_types_unions_and_tuples_arrive_equal(annotated, seen, annotati
     run_jobs()
 
     assert seen == [given]
+
+
+class Patch(pydantic.BaseModel):
+    name: str | None = None
+    is_active: bool = True
+    mode: Literal["a", "b"] = "a"
+    labels: list[str] = pydantic.Field(default_factory=list)
+    parts: list[Patch] = []
+
+
+class Card(pydantic.BaseModel):
+    kind: Literal["card"] = "card"
+
+
+class Cash(pydantic.BaseModel):
+    kind: Literal["cash"] = "cash"
+
+
+def test_unset_fields_stay_unset(annotated, seen):
+    annotated(Patch).enqueue(Patch(name="a", parts=[Patch(is_active=True)]))
+    run_jobs()
+
+    assert seen[0].model_dump(exclude_unset=True) == {"name": "a", "parts": [{"is_active": True}]}
+
+
+def test_a_default_is_stored_if_it_was_changed_in_place_or_names_the_class(annotated, seen):
+    patch = Patch()
+    patch.labels.append("a")
+    patch.parts.append(Patch())
+    annotated(list[Card | Cash | Patch]).enqueue([Cash(), patch])
+    run_jobs()
+
+    assert seen == [[Cash(), patch]]
+
+
+@pytest.mark.parametrize("stored", [{"title": "a"}, {"parts": [{}, {"title": "a"}]}])
+def test_the_value_of_a_renamed_field_is_not_dropped(annotated, seen, stored):
+    annotated(Patch).enqueue(Patch())
+    ActiveJob.objects.update(payload={"value": {"$typed": stored}})
+    (run,) = run_jobs(raise_errors=False)
+
+    assert (seen, run.outcome) == ([], "released")
+    assert "'title'" in JobAttempt.objects.get().error_message
 
 
 def cyclic():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -256,7 +256,9 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     for base, encoder in _ENCODERS.items():
         if isinstance(value, base):
             return encoder
-    hint = _HINTS.get(type(value), f"Pass plain data, or a row's primary key. {_ANNOTATE}")
+    hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")
+    if is_dataclass(value) or hasattr(type(value), "model_fields"):
+        hint = _ANNOTATE
     raise _invalid(path, f"is a {type(value).__name__}, which cannot be stored. {hint}")
 
 

@@ -73,13 +73,31 @@ def _data_of_model(model: Any) -> Any:
     # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
     if getattr(model, "__pydantic_root_model__", False):
         return to_data(model.root, _data_of_field)
-    aliases = {name: field.validation_alias for name, field in type(model).model_fields.items()}
-    keys = {name: alias for name, alias in aliases.items() if isinstance(alias, str)}
-    return {
-        keys.get(name, name): to_data(item, _data_of_field)
-        for name, item in model
-        if item is not None or name in model.model_fields_set
-    }
+    data, declared = {}, type(model).model_fields
+    for name, item in model:
+        if name in model.model_fields_set or not _stays_unset(declared.get(name), item):
+            alias = getattr(declared.get(name), "validation_alias", None)
+            data[alias if isinstance(alias, str) else name] = to_data(item, _data_of_field)
+    return data
+
+
+def _stays_unset(field: Any, item: Any) -> bool:
+    """Return whether a field's default gives ``item`` again. A Literal may tell models apart."""
+    if field is None or get_args(field.annotation) == (item,):
+        return False
+    is_empty = field.default_factory in (dict, *_COLLECTIONS) and not item
+    return is_empty or bool(item == field.default)
+
+
+def _check_kept(stored: Any, rebuilt: Any) -> None:
+    """Raise TypeError if a model has ignored stored data, as it would after a field's rename."""
+    if isinstance(stored, dict) and isinstance(rebuilt, dict):
+        for name in set(map(str, stored)).difference(map(str, rebuilt)):
+            raise TypeError(f"its class has no field {name!r}.")
+        stored, rebuilt = list(stored.values()), list(map(rebuilt.get, stored))
+    if isinstance(stored, list | tuple) and isinstance(rebuilt, list | tuple):
+        for pair in zip(stored, rebuilt, strict=False):
+            _check_kept(*pair)
 
 
 def _data_of_field(value: Any) -> Any:
@@ -90,7 +108,8 @@ def _data_of_field(value: Any) -> Any:
         to_json(value, ("field",))
         return value
     with suppress(Exception):
-        return value if hasattr(value, "get_secret_value") else to_jsonable_python(value)
+        if not hasattr(value, "get_secret_value"):
+            return to_jsonable_python(value, serialize_unknown=True)
     return value
 
 
@@ -108,7 +127,8 @@ def _build(data: Any, annotation: Any) -> Any:  # noqa: PLR0911
         hints = get_type_hints(kind)
         return kind(**{name: _build(item, hints.get(name)) for name, item in data.items()})
     if hasattr(kind, "model_fields"):
-        return kind.model_validate(data, strict=False)
+        _check_kept(data, to_data(model := kind.model_validate(data, strict=False)))
+        return model
     with suppress(ValueError):
         # An enum's own error quotes the value, which may be confidential.
         if isinstance(kind, EnumType):
