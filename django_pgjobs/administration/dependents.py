@@ -15,7 +15,7 @@ from ..states import FINAL, JobStatus
 from ..store.gates.chains import list_affected
 from ..store.keys import find_next_runs
 from ..store.monitoring.server import read_only
-from .filters import JobFilter, UnsuccessfulFilter, search
+from .filters import JobFilter, UnsuccessfulFilter, may_continue, search
 
 #: How many jobs to examine and to select, and how many dependents to count and to name.
 _EXAMINED: Final = 100_000
@@ -36,11 +36,11 @@ def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) 
     examined, caveats = 0, []
     with read_only(get_connection()):
         for found in search(get_connection(), wanted):
-            if examined >= _EXAMINED or len(selected) >= _SELECTED:
-                caveats.append(_("Not all of the jobs were checked for dependents."))
-                break
             examined += found.examined
             selected += found.ids
+            if may_continue(found) and (examined >= _EXAMINED or len(selected) >= _SELECTED):
+                caveats.append(_("Not all of the jobs were checked for dependents."))
+                break
         rows = visible.filter(pk__in=selected).values_list("pk", "status", "claims")
         unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
         ids = {pk: claims for pk, status, claims in rows if status not in unaffected}

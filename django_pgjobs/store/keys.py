@@ -244,7 +244,6 @@ def redrivable_for() -> timedelta:
 
 def key_policies(jobs: Sequence[NewJob]) -> list[KeyPolicy]:
     """Return the policies of jobs that all have one."""
-    """Return the policies of jobs that all have one."""
     return [job.key_policy for job in jobs if job.key_policy]
 
 

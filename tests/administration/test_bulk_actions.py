@@ -10,7 +10,7 @@ from django.db import connections
 from psycopg.errors import ReadOnlySqlTransaction
 
 from django_pgjobs.administration import bulk, filters, operations
-from django_pgjobs.administration.bulk import Pace, pace, work
+from django_pgjobs.administration.bulk import Pace, pace
 from django_pgjobs.administration.bulk.pace import Batch, next_batch
 from django_pgjobs.administration.filters import ChosenJobs, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.exceptions import OperationError, PermissionRequired
@@ -28,7 +28,6 @@ SECOND = timedelta(seconds=1)
 def small_batches(monkeypatch):
     """Examine three rows per statement, and change two."""
     monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 3)
-    monkeypatch.setattr(work, "EXAMINED_AT_MOST", 3)
     monkeypatch.setattr(pace, "BATCH", 2)
 
 

@@ -10,7 +10,7 @@ from django.core.management import CommandError, call_command
 from django.db import transaction
 
 from django_pgjobs import enqueue_batch, operations
-from django_pgjobs.administration import dependents
+from django_pgjobs.administration import dependents, filters
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -55,6 +55,18 @@ def test_confirmations_and_commands_name_the_dependents(hung, admin_client):
 def test_only_what_the_action_would_add_is_named(hung):
     assert describe("purge", hung.id) == describe("move", hung.id) == []
     assert describe("cancel", *ActiveJob.objects.values_list("pk", flat=True)) == []
+
+
+@pytest.mark.parametrize(("jobs", "is_partial"), [(2, False), (4, True)])
+def test_a_preview_says_if_it_has_not_checked_every_job(db, monkeypatch, jobs, is_partial):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 3)
+    monkeypatch.setattr(dependents, "_SELECTED", 2)
+    factories.pending_jobs(jobs)
+    wanted = filters.UnfinishedFilter(all=True)
+
+    caveats = dependents.describe_dependents("cancel", wanted, ActiveJob.objects.all())
+
+    assert len(caveats) == is_partial
 
 
 def test_a_fallback_is_not_counted_as_cancelled(connection):

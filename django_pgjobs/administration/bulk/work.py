@@ -13,7 +13,7 @@ from ...models import BulkAct
 from ...store.administer import FoundJobs
 from ...store.redrives import Ends, count_redrive_outcomes
 from ..access.system_actors import SystemActor
-from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
+from ..filters import UnsuccessfulFilter, may_continue
 from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
@@ -62,7 +62,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
     options = {name: act.options.get(name) or None for name in kind.options}
     done = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
     is_cut = len(ids) < len(found.ids)
-    has_more = is_cut or found.examined >= EXAMINED_AT_MOST
+    has_more = is_cut or may_continue(found)
     BulkAct.objects.using(get_connection().alias).filter(pk=act.pk).update(
         after_id=ids[-1] if is_cut else found.last_id or act.until_id,
         done=act.done + len(done),
