@@ -16,6 +16,7 @@ from django_pgjobs.store.gates import admission as gates
 from django_pgjobs.store.gates.admission import Entry, Refusal
 from tests import factories
 from tests.sql.statements import BY_NAME
+from tests.store import rows
 
 BANK = "limit bank"
 
@@ -127,3 +128,52 @@ class TestCosts:
         plan = connection.execute(f"EXPLAIN EXECUTE asked({','.join(['NULL'] * len(parameters))})")
 
         assert any(re.search("Index Cond: .*used_at >", line) for (line,) in plan)
+
+
+def test_a_permit_takes_up_the_cost_of_its_job(connection):
+    factories.LimitFactory(at_a_time=3)
+    costly, other = factories.running_job(), factories.running_job()
+
+    assert not gates.admit_by_limits(connection, [Entry(costly.id, costly.fence_token, BANK, 3)])
+
+    assert rows.ids(gates.admit_by_limits(connection, [entry(other)])) == [other.id]
+
+
+def test_a_stale_token_takes_neither_a_free_permit_nor_a_turn(connection):
+    factories.LimitFactory()
+    job = factories.running_job(group_key="g")
+    rows.add_position("group 0/g", job.id, 1)
+
+    assert gates.admit_by_limits(connection, [entry(job, BANK, job.fence_token - 1)])
+    assert gates.admit_by_groups(connection, [entry(job, "group 0/g", job.fence_token - 1)])
+
+    assert rows.select("place", "job_places") == [1]
+
+
+def test_a_job_waits_only_behind_earlier_jobs_of_its_tenant_and_limit(connection):
+    for name in ("bank", "shop"):
+        factories.LimitFactory(name=name, at_a_time=None, per_period=10)
+    rows.blocked_job(BANK, scheduled_at=rows.PAST)
+    behind = factories.running_job(scheduled_at=rows.PAST)
+    rows.blocked_job(BANK, scheduled_at=rows.PAST)
+    rows.blocked_job(BANK)
+    others = [
+        entry(factories.running_job(tenant_id=7)),
+        entry(factories.running_job(), "limit shop"),
+    ]
+
+    assert rows.ids(gates.admit_by_limits(connection, [entry(behind), *others])) == [behind.id]
+
+    uses = rows.select("gate, cost, last_tenant", "limit_uses")
+    assert uses == [(BANK, 1, 7), ("limit shop", 1, 0)]
+
+
+def test_a_reservation_comes_first_but_only_at_its_own_limit(connection):
+    factories.LimitFactory()
+    other, reserving, elsewhere = (factories.running_job() for _ in range(3))
+    rows.add_reservation(reserving.id, costs='{"limit bank": 1}', expires_at=rows.FUTURE)
+    rows.add_reservation(elsewhere.id, costs='{"limit mail": 1}', expires_at=rows.FUTURE)
+
+    refused = gates.admit_by_limits(connection, [entry(other), entry(reserving)])
+
+    assert rows.ids(refused) == [other.id]
