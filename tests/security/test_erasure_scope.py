@@ -1,0 +1,55 @@
+"""An erasure leaves the records of other people and jobs alone."""
+
+from __future__ import annotations
+
+import pytest
+from django.db import connection
+
+from django_pgjobs.store import (
+    erasure,
+)
+from tests import factories
+from tests.factories import (
+    completed_job,
+)
+from tests.store import rows
+from tests.store.rows import FUTURE, OTHER, PAST, select
+
+pytestmark = pytest.mark.django_db
+
+
+def test_only_the_copies_of_an_erased_jobs_result_are_erased():
+    erased, other = completed_job(), completed_job()
+    for job in (erased, other):
+        rows.add_dependency(OTHER, job.id, result="1")
+        rows.add_outcome(OTHER, job.id, result="1")
+        rows.add_step(OTHER, str(job.id), "job", awaited_id=job.id, result="1")
+
+    erasure.erase_jobs(connection, [erased.id])
+
+    assert select("parent_id", "job_dependencies", "result = '1'") == [other.id]
+    assert select("job_id", "pgjobs_batch_outcomes", "result = '1'") == [other.id]
+    assert select("awaited_id", "pgjobs_steps", "result = '1'") == [other.id]
+
+
+def test_only_the_records_that_mention_a_text_are_erased():
+    for name in ("alice", "bob"):
+        factories.PausedQueueFactory(queue_name=name[0], pause_reason=name)
+        factories.JobBatchFactory(name=name)
+        factories.BreakerFactory(name=name, keyed_by="bank")
+        rows.add_key(OTHER, idempotency_key=name)
+        rows.add_use(name)
+        rows.add_count(name)
+        rows.insert("pgjobs_gate_changes", gate=name)
+    factories.BreakerFactory(reason="alice")
+    rows.insert("pgjobs_alerts", watcher_id="watcher", expires_at=FUTURE, state='["bob"]')
+    rows.insert("database_state", read_at=PAST, facts='{"malice": "bob"}')
+
+    erasure.erase_text(connection, "alice")
+
+    assert select("pause_reason", "queue_config") == select("name", "job_batches") == ["", "bob"]
+    assert select("name, reason", "breakers") == [("bank", ""), ("bob", "")]
+    assert select("idempotency_key", "job_keys") == select("subject", "outcome_counts") == ["bob"]
+    assert select("gate", "limit_uses") == select("gate", "pgjobs_gate_changes") == ["bob"]
+    assert select("watcher_id", "pgjobs_alerts") == ["watcher"]
+    assert select("read_at", "database_state") == [PAST]
