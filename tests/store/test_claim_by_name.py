@@ -1,0 +1,80 @@
+"""Claims of certain job names: for a chunk, and to bypass a backlog."""
+
+from __future__ import annotations
+
+import pytest
+from django.db import connection
+
+from django_pgjobs.store import (
+    bypass,
+    claim,
+)
+from tests import factories
+from tests.factories import (
+    WORKER,
+    pending_job,
+    running_job,
+)
+from tests.store import rows
+from tests.store.rows import HOUR, NAME, PAST, ids
+
+pytestmark = pytest.mark.django_db
+
+CLAIM = {"queue": "default", "worker_id": WORKER, "lease": HOUR}
+
+
+def chunk(limit, tenant=1, reach=10):
+    wanted = {"tenant_id": tenant, "job_name": NAME, "meta": '{"data": null, "language": null}'}
+    return ids(claim.claim_chunk(connection, limit=limit, reach=reach, **wanted, **CLAIM))
+
+
+def by_name(limit, tenant=1):
+    picks = [bypass.Pick(tenant, [NAME], limit)]
+    return ids(bypass.claim_jobs_by_name(connection, picks=picks, **CLAIM))
+
+
+@pytest.mark.parametrize("take", [chunk, by_name])
+def test_a_claim_takes_only_unexpired_jobs_of_its_name_queue_and_tenant(take):
+    job = pending_job(tenant_id=1)
+    pending_job(tenant_id=1, job_name="other")
+    pending_job(tenant_id=1, queue_name="other")
+    pending_job(tenant_id=1, expires_at=PAST)
+    pending_job(tenant_id=2)
+    factories.TenantConfigFactory(tenant_id=3, max_concurrent_jobs=0)
+
+    assert take(10, tenant=0) == []
+    assert take(10) == [job.id]
+
+
+@pytest.mark.parametrize("take", [chunk, lambda limit: chunk(limit, reach=1), by_name])
+def test_the_most_urgent_job_is_claimed_first(take):
+    first = rows.first_of_three(tenant_id=1)
+
+    assert take(1) == [first.id]
+
+
+def test_a_suspect_joins_no_chunk():
+    jobs = [pending_job(tenant_id=1, losses=losses) for losses in (0, 3)]
+
+    assert chunk(10) == [jobs[0].id]
+
+
+def test_the_next_job_and_the_room_are_those_of_each_name_and_tenant():
+    factories.TenantConfigFactory(tenant_id=0, max_concurrent_jobs=2)
+    running_job(tenant_id=7)
+    pending_job(job_name="a", priority=9)
+    pending_job(job_name="b", priority=8, expires_at=PAST)
+    pending_job(job_name="b", priority=7, queue_name="other")
+    pending_job(job_name="b", priority=1)
+
+    found = bypass.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=10)
+
+    assert [(job.job_name, job.priority, job.room) for job in found] == [("a", 9, 2), ("b", 1, 2)]
+
+
+def test_of_several_names_the_job_that_was_enqueued_first_is_claimed():
+    jobs = [pending_job(job_name=name, scheduled_at=PAST) for name in "ba"]
+
+    found = bypass.claim_jobs_by_name(connection, picks=[bypass.Pick(0, ["a", "b"], 1)], **CLAIM)
+
+    assert ids(found) == [jobs[0].id]
