@@ -88,6 +88,18 @@ def test_a_failure_leaves_no_effect(run, error):
     assert ActiveJob.objects.get().status == JobStatus.RUNNING
 
 
+def test_a_commit_that_fails_is_a_failed_attempt(run):
+    def handler():
+        # The foreign key is only checked at the commit.
+        Group.objects.create(name="effect").permissions.add(-1)
+
+    outcome = run(handler)
+
+    assert outcome.outcome == Outcome.FAILED
+    assert "IntegrityError" in outcome.error_class
+    assert (Group.objects.count(), ActiveJob.objects.get().status) == (0, JobStatus.RUNNING)
+
+
 @pytest.mark.parametrize("error", [RuntimeError("no mail"), SystemExit(1)])
 def test_a_commit_hook_that_raises_leaves_the_job_completed(run, caplog, error):
     """The success is already committed, so neither log nor signals may report a failure."""

@@ -391,3 +391,16 @@ def test_a_recovered_job_keeps_its_priority_among_fresh_ones(connection):
     stage_jobs(connection, limit=10)
 
     assert claimer().claim(connection, 1)[0].id == lost.id
+
+
+def test_a_share_that_is_larger_than_a_claim_continues_in_the_next(connection):
+    configure(connection, 0, weight=200)
+    fill(connection, 0, 100)
+    for tenant in range(1, 21):
+        fill(connection, tenant, 10)
+    claims, served = claimer(), Counter()
+
+    while served.total() < 120:
+        served.update(job.tenant_id for job in claims.claim(connection, 4))
+
+    assert served[0] / served.total() == pytest.approx(0.5, abs=0.1)

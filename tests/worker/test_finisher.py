@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import threading
+from contextlib import closing
 from datetime import timedelta
 from random import Random
 from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs import signals
+from django_pgjobs import enqueue_batch, signals
 from django_pgjobs.definitions.arguments.payloads import unkept_reason
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.models import CompletedJob
+from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
@@ -21,8 +22,10 @@ from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher, parts_of
 from django_pgjobs.worker.finish.measurements import Measurements
 from django_pgjobs.worker.finish.tally import Tally
+from django_pgjobs.worker.run.atomic import run_atomically
 from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
+from tests.app.jobs import noop
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs
 
@@ -162,3 +165,112 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
         connection.execute("ALTER TABLE job_attempts DROP CONSTRAINT latin1")
 
     assert CompletedJob.objects.get().error_message == r"5 \u20ac"
+
+
+@pytest.fixture
+def load():
+    return Load(10)
+
+
+@pytest.fixture
+def in_flight(load):
+    return AttemptsInFlight({"threads": load})
+
+
+@pytest.fixture
+def finisher(tables, in_flight, monkeypatch):
+    """Return a finisher without a thread, which doesn't wait for locked rows."""
+    monkeypatch.setattr("django_pgjobs.worker.finish.finisher.RETRY_LOCKED_EVERY", 0)
+    with closing(Session("default", "pgjobs test")) as session:
+        session.connection.execute("SET lock_timeout = '10ms'")
+        yield new_finisher(in_flight, session)
+
+
+@pytest.fixture
+def start(connection, in_flight):
+    """Return a function that puts the attempt of a new job in flight."""
+
+    def start(**fields):
+        factories.pending_job(**fields)
+        attempt = claim(connection)
+        in_flight.add([attempt])
+        return attempt
+
+    return start
+
+
+def ending_of(attempt, outcome=Outcome.FAILED, **values):
+    job_id, token = attempt.key
+    return Ending(id=job_id, fence_token=token, outcome=outcome, **values)
+
+
+def test_outcomes_of_locked_jobs_are_written_later_and_delay_no_others(
+    connection, finisher, start, in_flight, load
+):
+    first, second, unlocked = start(), start(), start()
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active WHERE id <> %s FOR UPDATE", [unlocked.job.id])
+        for batch in ([first, unlocked], [second]):
+            for attempt in batch:
+                finisher.submit(attempt, Success(*attempt.key, None))
+            finisher.take_step()
+
+        assert CompletedJob.objects.get().id == unlocked.job.id
+        assert (in_flight.all(), load.free) == ([first, second], 10)
+
+    finisher.take_step()
+
+    assert (CompletedJob.objects.count(), in_flight.all()) == (3, [])
+
+
+def test_a_stopping_finisher_waits_for_a_locked_job(connection, finisher, start):
+    attempt = start()
+    finisher.submit(attempt, Success(*attempt.key, None))
+    finisher._submitted.put(None)  # As stop() does before it waits for the thread.
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active FOR UPDATE")
+        finisher.take_step()
+
+    finisher.take_step()
+
+    assert CompletedJob.objects.get().status == "completed"
+
+
+def test_an_exhausted_limit_stops_prefetched_jobs_before_it_is_written(finisher, start):
+    reporting, limited, other = start(), start(), start()
+    limited.job.gates, other.job.gates = ["limit bank"], ["limit mail"]
+
+    finisher.submit(reporting, ending_of(reporting, Outcome.SNOOZED, exhausted_gate="limit bank"))
+
+    assert (limited.may_start, other.may_start) == (False, True)
+
+
+def test_only_a_last_failure_counts_as_a_death(finisher, start):
+    for attempt in (start(max_attempts=1), start(max_attempts=2)):
+        finisher.submit(attempt, ending_of(attempt))
+
+    finisher.take_step()
+
+    assert finisher.deaths == 1
+
+
+@pytest.mark.parametrize("field", ["error_message", "traceback", "log"])
+def test_a_failure_is_recorded_without_a_text_that_the_server_rejects(finisher, start, field):
+    attempt = start(max_attempts=1)
+    finisher.submit(attempt, ending_of(attempt, **{"error_message": "No.", field: "\0"}))
+
+    finisher.take_step()
+
+    assert CompletedJob.objects.get().status == "dead"
+
+
+@pytest.mark.parametrize("atomic", [False, True])
+def test_the_last_job_of_a_batch_unblocks_its_callback(connection, finisher, atomic):
+    enqueue_batch([noop.prepare()], on_success=noop.prepare())
+    attempt = claim(connection)
+    success = run_atomically(attempt, lambda: None) if atomic else Success(*attempt.key, None)
+    finisher.submit(attempt, success)
+
+    finisher.take_step()
+
+    assert ActiveJob.objects.get().status == "pending"

@@ -14,6 +14,7 @@ from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.finish.tally import Tally
+from tests import factories
 from tests.worker.test_tally import claimed, counts, ending
 
 
@@ -110,6 +111,13 @@ class TestStoredJobs:
         _, new = rename(unique_by="value")
 
         assert not new.enqueue(7).created
+
+
+def test_the_holder_of_a_key_under_the_current_name_is_preferred(db, rename):
+    _, new = rename(unique_by="value")
+    current = factories.pending_job(job_name="new", idempotency_key="value=7")
+
+    assert new.enqueue(7).id == current.id
 
 
 def test_all_names_share_a_breaker_and_a_retry_budget(connection, deploy):

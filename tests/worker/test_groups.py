@@ -242,3 +242,12 @@ def test_another_application_with_our_advisory_locks_holds_up_no_job_without_a_g
     other.execute("SELECT pg_advisory_unlock_all()")
     GateKeeper(listen=False).run_once(connection, batch_size=100)
     assert [(job.id, job.attempt) for job in worker.drain()] == [(first, 1), (second, 1)]
+
+
+def test_a_group_given_at_enqueue_overrides_group_by(db, declare):
+    @declare(group_by="account")
+    def book(account: int) -> None: ...
+
+    book.using(group="own").enqueue(7)
+
+    assert ActiveJob.objects.get().group_key == "own"

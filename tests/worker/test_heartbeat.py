@@ -10,6 +10,8 @@ from random import Random
 import pytest
 
 from django_pgjobs.administration import operations
+from django_pgjobs.administration.operations.workers import drain_worker
+from django_pgjobs.definitions.attempts.context import StopReason
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
@@ -190,3 +192,50 @@ def test_a_discovered_queue_is_recorded_before_the_next_beat_is_due(heartbeat, q
     heartbeat.take_step()
 
     assert JobWorker.objects.get().queues == ["default", "archive"]
+
+
+def test_a_lease_is_renewed_until_the_outcome_is_written(heartbeat, attempt):
+    ActiveJob.objects.update(lease_expires=(soon := factories.server_now() + timedelta(minutes=1)))
+    attempt.submit()
+
+    heartbeat.beat()
+
+    assert ActiveJob.objects.get().lease_expires > soon
+
+
+def test_handlers_are_interrupted_one_lease_after_the_last_beat(
+    heartbeat, attempt, in_flight, unwanted, monkeypatch
+):
+    now = 10**9
+    monkeypatch.setattr("django_pgjobs.worker.finish.heartbeat.monotonic", lambda: now)
+    # A beat without attempts counts too.
+    in_flight.remove([attempt])
+    heartbeat.beat()
+    in_flight.add([attempt])
+
+    now += 299
+    heartbeat._after_error()
+    assert (attempt.is_lost, unwanted) == (False, [])
+
+    now += 2
+    heartbeat._after_error()
+    assert (attempt.is_lost, unwanted) == (True, [attempt])
+
+
+def test_a_force_stop_is_told_from_a_lost_lease(heartbeat, attempt, unwanted):
+    operations.force_stop(None, attempt.job.id)
+
+    heartbeat.beat()
+
+    assert (attempt.context._stop_reason, unwanted) == (StopReason.FORCE_STOP, [attempt])
+
+
+def test_a_worker_stays_drained_after_a_server_crash_has_removed_its_row(heartbeat):
+    heartbeat.beat()
+    drain_worker(None, WORKER)
+    heartbeat.beat()
+    JobWorker.objects.all().delete()
+
+    heartbeat.beat()
+
+    assert JobWorker.objects.get().is_draining

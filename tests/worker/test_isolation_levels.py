@@ -228,3 +228,12 @@ def test_a_conflict_at_the_commit_is_retried_without_counting(running, kind, out
 
     assert "serialize" in str(raised.value.__cause__)
     assert effects() == 0
+
+
+def test_a_job_that_was_cancelled_before_its_snapshot_commits_no_receipt(running):
+    running.cancel()
+
+    with pytest.raises(Cancel):
+        running.job("beat")
+
+    assert effects() == 0

@@ -10,6 +10,7 @@ from django.db import OperationalError, connection, connections, transaction
 
 from django_pgjobs import JobContext, Snooze
 from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
@@ -89,6 +90,31 @@ def test_a_snooze_restores_the_excuses(run):
             lose_connection()
 
     assert run(handler) == ["released"] * 5 + ["snoozed", "released"]
+
+
+@pytest.mark.parametrize(("excused", "outcome"), [(4, "released"), (5, "failed")])
+def test_progress_does_not_restore_the_excuses(connect, declare, background, excused, outcome):
+    @declare
+    def handler(context: JobContext):
+        context.save_cursor(7)
+        write_to_standby()
+
+    handler.enqueue()
+    ActiveJob.objects.update(meta={"outages": {"interrupted": excused}})
+
+    ending = background(run_attempt, claim(connect()), registry, DeadlineWatch()).result()
+
+    assert ending.outcome == outcome
+
+
+def test_a_timeout_that_breaks_the_connection_counts(run):
+    def handler():
+        try:
+            raise JobTimeout("Too slow.")
+        finally:
+            lose_connection()
+
+    assert run(handler) == ["failed"] * 2
 
 
 def test_a_checkpoint_is_saved_on_a_new_connection(run):

@@ -1,0 +1,105 @@
+"""Attempts in flight: whether they may start, and the slots that they take."""
+
+from __future__ import annotations
+
+import threading
+from dataclasses import replace
+
+import pytest
+
+from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
+from django_pgjobs.worker.capacity import Load
+from tests.factories import WORKER
+from tests.worker.test_execution import attempt_of
+
+
+def new_attempt(number=1, *, stopping=None, is_chunked=False, pool="threads", **fields):
+    job = replace(attempt_of().job, id=number, fence_token=number, **fields)
+    context = context_of(job, WORKER, stopping or threading.Event(), is_chunked=is_chunked)
+    return Attempt(job, context, pool)
+
+
+def chunk_of(*members):
+    """Return the attempts of one handler call, given the fields of each job."""
+    chunk = [new_attempt(n, is_chunked=True, **fields) for n, fields in enumerate(members, 10)]
+    for attempt in chunk:
+        attempt.chunk = chunk
+    return chunk
+
+
+@pytest.fixture
+def load():
+    return Load(2)
+
+
+@pytest.fixture
+def in_flight(load):
+    return AttemptsInFlight({"threads": load})
+
+
+def test_no_attempt_starts_in_a_stopping_worker():
+    stopping = threading.Event()
+    attempt = new_attempt(stopping=stopping)
+    assert attempt.may_start
+
+    stopping.set()
+
+    assert not attempt.may_start
+
+
+@pytest.mark.parametrize("seconds", [(10, 60), (60, 10), (None, 10)], ids=str)
+@pytest.mark.parametrize(("waited", "may_start"), [(9, True), (10, False)])
+def test_a_prefetched_chunk_starts_only_before_any_of_its_jobs_expires(
+    in_flight, monkeypatch, seconds, waited, may_start
+):
+    now = 100
+    monkeypatch.setattr("django_pgjobs.worker.attempts.monotonic", lambda: now)
+    chunk = chunk_of(*({"expires_in": one} for one in seconds))
+    in_flight.add([new_attempt(1), new_attempt(2), *chunk])
+
+    now += waited
+
+    assert chunk[0].may_start == may_start
+
+
+def test_a_chunk_does_not_start_if_the_limit_of_one_job_is_exhausted(in_flight):
+    chunk = chunk_of({"gates": ["limit bank/1"]}, {"gates": ["limit bank/2"]})
+    in_flight.add(chunk)
+
+    in_flight.withdraw({"limit bank/2"})
+
+    assert not chunk[0].may_start
+
+
+def test_a_chunk_is_cut_short_only_when_all_its_jobs_are_told_to_stop():
+    first, second = chunk_of({}, {})
+
+    tell_to_stop(first.context, StopReason.CANCELLED)
+    assert not first.is_cut_short
+    tell_to_stop(second.context, StopReason.CANCELLED)
+    assert first.is_cut_short
+
+
+def test_a_chunk_takes_one_slot(in_flight, load):
+    in_flight.add(chunk_of({}, {}, {}))
+
+    assert load.free == 1
+
+
+def test_an_attempt_that_was_set_aside_frees_its_slot_once(in_flight, load):
+    ended = new_attempt(1)
+    in_flight.add([ended, new_attempt(2)])
+
+    for free in (in_flight.set_aside, in_flight.set_aside, in_flight.remove):
+        free([ended])
+        assert load.free == 1
+
+
+def test_the_claimer_learns_once_that_a_capped_tenant_has_a_free_slot(in_flight):
+    attempts = [new_attempt(1, tenant_id=7, is_capped=True), new_attempt(2, tenant_id=8)]
+    in_flight.add(attempts)
+
+    in_flight.remove(attempts)
+
+    assert [in_flight.take_below_caps() for _ in range(2)] == [{7}, set()]
