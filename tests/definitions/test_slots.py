@@ -5,7 +5,10 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from threading import Event
 
+import pytest
+
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, firing_of
 from django_pgjobs.maintenance.cron.due import Missed
 from django_pgjobs.store.schedules import fire_slots
@@ -55,3 +58,13 @@ def test_a_worker_passes_the_slot_on(connection):
     context = context_of(job, "worker-a", Event())
 
     assert context.slot == ScheduledSlot(schedule="daily", at=now)
+
+
+@pytest.mark.parametrize(("options", "key"), [({}, "*"), ({"debounce": 60}, None)])
+def test_a_scheduled_run_takes_the_unique_key_unless_it_is_debounced(declare, options, key):
+    @declare(unique_by=[], **options)
+    def rebuild() -> None: ...
+
+    firing = firing_of(1, "daily", HOURS[3], registry.get(rebuild.name), DEFAULTS)
+
+    assert firing.idempotency_key == key

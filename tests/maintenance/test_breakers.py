@@ -459,6 +459,18 @@ def test_jobs_that_a_process_does_not_know_stay_in_their_breaker(connection, ope
     assert (known.state, known.job_names) == ("open", ["tests.noop", "tests.other"])
 
 
+def test_a_locked_breaker_opens_in_a_later_run(connect, connection, breaker):
+    tell(connection, failures=4)
+    with connection.transaction():
+        connection.execute("SELECT FROM breakers FOR UPDATE")
+        keep(connect(options="-c lock_timeout=10ms"))
+    assert Breaker.objects.get().state == "closed"
+
+    keep(connection)
+
+    assert Breaker.objects.get().state == "open"
+
+
 def test_a_locked_breaker_does_not_keep_another_from_being_declared(connect):
     factories.BreakerFactory()
     connection, other = connect(options="-c lock_timeout=50ms"), connect()

@@ -72,6 +72,15 @@ def test_an_interval_begins_at_its_start_and_follows_elapsed_time():
     ]
 
 
+@pytest.mark.parametrize(("offset", "hour"), [("Z", 9), ("-04:00", 13), ("", 7)])
+def test_the_offset_of_a_start_overrides_the_time_zone(offset, hour):
+    text = f"@every 1d from 2026-07-01 09:00{offset}"
+
+    (slot,) = preview_schedule(text, "Europe/Berlin", count=1, after=MIDNIGHT)
+
+    assert slot.at == datetime(2026, 7, 1, hour, tzinfo=UTC)
+
+
 def test_without_a_start_it_is_counted_from_1970_in_any_zone():
     (slot,) = preview_schedule("@every 1w", "Asia/Kathmandu", count=1, after=MIDNIGHT)
 

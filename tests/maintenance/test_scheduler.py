@@ -204,6 +204,14 @@ class TestOnce:
 
         assert slots() == [f"15 0{hour}:00" for hour in range(1, 7)]
 
+    def test_the_next_run_follows_the_last_tick_after_the_clock_steps_back(self, at):
+        schedule = hourly(next_run_at=None)
+
+        at(-3 * HOUR)
+
+        schedule.refresh_from_db()
+        assert schedule.next_run_at == MIDNIGHT + HOUR
+
     def test_two_schedulers_share_the_work(self, connect, scheduler):
         one, other = connect(autocommit=False), connect()
         hourly()
@@ -266,6 +274,13 @@ class TestCatchUp:
         missed = ActiveJob.objects.get().meta["missed"]
         assert missed["slots"] == [f"2026-06-15T{hour:02}:00:00+00:00" for hour in range(1, 12)]
         assert (missed["count"], missed["is_all"]) == (11, True)
+
+    def test_only_the_first_of_several_jobs_lists_the_missed_ticks(self, at):
+        hourly(cron_expression="@every 30s", catch_up="collapse")
+
+        at(5 * MINUTE)
+
+        assert ["missed" in job.meta for job in ActiveJob.objects.order_by("id")] == [True, False]
 
     def test_collapse_lists_the_latest_of_many(self, at):
         hourly(catch_up="collapse", catch_up_limit=2)
@@ -361,6 +376,30 @@ class TestOverlap:
         finish()
         at(3 * HOUR + MINUTE)
         assert slots() == ["15 03:00"]
+
+    def test_a_queued_tick_is_kept_while_the_schedule_cannot_run(self, at):
+        schedule = hourly(overlap="queue_one", queued_slot_at=MIDNIGHT, timezone="Mars/Olympus")
+
+        at(HOUR)
+
+        schedule.refresh_from_db()
+        assert "Mars/Olympus" in schedule.problem
+        assert schedule.queued_slot_at == MIDNIGHT
+
+    def test_a_queued_tick_gets_no_jitter(self, at):
+        hourly(overlap="queue_one", queued_slot_at=MIDNIGHT, jitter=30 * MINUTE)
+
+        at()
+
+        assert ActiveJob.objects.get().scheduled_at == MIDNIGHT
+
+    @pytest.mark.parametrize("overlap", ["skip", "allow"])
+    def test_another_policy_drops_a_queued_tick(self, at, overlap):
+        hourly(overlap=overlap, queued_slot_at=MIDNIGHT)
+
+        at(HOUR)
+
+        assert slots() == ["15 01:00"]
 
     def test_queued_ticks_do_not_delay_due_ones(self, at):
         for _ in range(3):

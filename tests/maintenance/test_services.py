@@ -7,6 +7,7 @@ from datetime import timedelta
 from django_pgjobs.maintenance.presence import PresenceKeeper
 from django_pgjobs.maintenance.stager import Expirer, Stager
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
+from django_pgjobs.outbox import publish
 from django_pgjobs.states import JobStatus
 from tests import factories
 
@@ -60,6 +61,17 @@ def test_expired_jobs_are_cancelled_with_the_reason(connection):
     expired = CompletedJob.objects.get(pk=job.id)
     assert expired.status == JobStatus.CANCELLED
     assert "expired" in expired.error_message.lower()
+
+
+def test_an_event_past_its_maximum_age_is_dead(connection, settings):
+    target = {"BACKEND": "tests.outbox.targets.Shelf", "MAX_EVENT_AGE": 60}
+    settings.PGJOBS = {"OUTBOX": {"customers": target}}
+    event = publish("placed", {}, to="customers")
+    ActiveJob.objects.update(expires_at=factories.server_now() + PAST)
+
+    report = Expirer().run_once(connection, batch_size=1)
+
+    assert (event.status, report.touched, report.is_full) == ("dead", [event.id], True)
 
 
 def test_more_than_one_batch_expires(connection):

@@ -1,0 +1,32 @@
+"""The sweep over all gates unblocks the jobs that nothing else has."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs import Limit, enqueue_many
+from django_pgjobs.maintenance.unblocking import gates
+from django_pgjobs.models import ActiveJob
+from tests.app.jobs import noop
+from tests.store import calls
+from tests.worker.turns import Turns, registry_of
+
+
+@pytest.mark.parametrize(
+    ("limits", "options"),
+    [([], {"group": "a"}), ([Limit("bank", at_a_time=1, per_tenant=True)], {})],
+    ids=["groups", "limits"],
+)
+def test_the_sweep_reaches_the_last_page_and_starts_over(connection, monkeypatch, limits, options):
+    monkeypatch.setattr(gates, "GATES_AT_MOST", 2)
+    worker, keeper = Turns(connection, registry_of(limits=limits)), gates.GateKeeper(listen=False)
+    enqueue_many(noop.using(tenant=tenant, **options).prepare() for tenant in [1, 2, 3] * 2)
+    running = {job.tenant_id: job for job in worker.begin()}
+    assert ActiveJob.objects.filter(status="blocked").count() == 3
+
+    for tenant in (3, 1):
+        calls.complete(connection, running[tenant])
+        for _ in range(2):
+            keeper.run_once(connection, batch_size=10)
+
+        assert ActiveJob.objects.get(tenant_id=tenant).status == "pending"
