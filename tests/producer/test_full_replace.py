@@ -250,6 +250,36 @@ def test_a_new_time_applies_or_is_reported(payroll, old, new, full_replace, capl
     assert ("reschedule()" in caplog.text) != full_replace
 
 
+@pytest.mark.parametrize("position", [0, 1])
+@pytest.mark.parametrize(
+    ("option", "column"),
+    [("delay", "scheduled_at"), ("expires", "expires_at"), ("group", "group_key")],
+)
+def test_an_option_of_either_replacement_in_a_bulk_insert_applies(
+    payroll, option, column, position
+):
+    payroll.pay.enqueue(7, 3000)
+    before = getattr(ActiveJob.objects.get(), column)
+    jobs = [payroll.correct.prepare(7, 3100)]
+    jobs.insert(position, payroll.correct.using(**{option: "1d"}).prepare(7, 3100))
+
+    enqueue_many(jobs)
+
+    assert getattr(ActiveJob.objects.get(), column) != before
+
+
+@pytest.mark.parametrize("choices", [("skip", "enqueue"), ("enqueue", "skip")], ids=str)
+def test_a_replacement_that_skips_a_started_job_does_not_suppress_another(payroll, choices):
+    old = payroll.pay.enqueue(7, 3000)
+    old.send("note")
+
+    enqueue_many(
+        payroll.pay.using(replace=True, if_started=one).prepare(7, 3100) for one in choices
+    )
+
+    assert ActiveJob.objects.exclude(pk=old.id).get().payload["amount"] == 3100
+
+
 def test_a_time_beyond_the_old_expiry_is_reported(payroll, caplog):
     payroll.pay.using(expires="1h").enqueue(7, 3000)
     payroll.correct.using(delay="1d").enqueue(7, 3100)
@@ -274,6 +304,31 @@ def test_a_later_dependent_of_a_superseded_job_waits_for_its_successor(declare, 
     advance("1h")
     run_jobs()
     assert get_job(dependent.id).status == "completed"
+
+
+class TestWaitingForAJobAndItsSuccessor:
+    @pytest.fixture
+    def parents(self, payroll):
+        old = payroll.pay.enqueue(7, 3000)
+        old.send("note")
+        new = payroll.pay.using(replace=True, delay="1d").enqueue(7, 3100)
+        run_jobs()
+        return old, new
+
+    def test_the_stricter_condition_applies(self, parents):
+        old, new = parents
+        dependent = noop.using(after_ended=old, after=new).enqueue()
+
+        new.cancel()
+        run_jobs()
+
+        assert dependent.status == "cancelled"
+
+    def test_opposite_conditions_are_refused(self, parents):
+        old, new = parents
+
+        with pytest.raises(InvalidOption, match=str(new.id)):
+            noop.using(after=old, after_failed=new).enqueue()
 
 
 def test_a_duplicate_that_failed_during_the_call_stays_a_parent(payroll):

@@ -18,6 +18,7 @@ from django_pgjobs.store.administer import limit_lock_wait
 from django_pgjobs.store.enqueue import key_gate
 from django_pgjobs.store.keys import keep_latest
 from tests.app.jobs import noop
+from tests.factories import server_now
 from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.fix_workers import wait_until
 from tests.producer.test_replacement_combined import start, wait_for_a_waiter
@@ -312,3 +313,18 @@ def test_a_locked_record_is_awaited_for_the_callers_lock_timeout(connection):
         limit_lock_wait(django_connection, timeout="50ms")
         with pytest.raises(OperationalError, match="lock timeout"):
             enqueue_many([job])
+
+
+def test_jobs_keep_their_times_when_a_call_is_split(db, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.producer.keys.key_order.INSERT_AT_MOST", 1)
+    tomorrow = server_now() + timedelta(days=1)
+
+    enqueue_many(
+        [
+            noop.using(idempotency_key="b", delay="2d").prepare(),
+            noop.using(idempotency_key="a", at=tomorrow).prepare(),
+        ]
+    )
+
+    delayed, timed = ActiveJob.objects.order_by("id")
+    assert delayed.scheduled_at > timed.scheduled_at == tomorrow

@@ -11,6 +11,7 @@ from django.utils import translation
 
 from django_pgjobs import JobContext, enqueue_many, get_job, job
 from django_pgjobs.administration.cloning import clone
+from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
@@ -142,6 +143,15 @@ def test_a_clone_has_the_language_of_the_job_and_not_of_the_operator(settings):
 
     metas = ActiveJob.objects.order_by("id").values_list("meta", flat=True)
     assert list(metas) == [None, {"language": "fr"}] * 2
+
+
+def test_a_job_that_an_operator_enqueues_does_not_get_their_language(settings):
+    settings.PGJOBS = {"KEEP_LANGUAGE": True}
+
+    with translation.override("de"):
+        enqueue_job(None, noop, {})
+
+    assert ActiveJob.objects.get().meta is None
 
 
 def current_tenant():

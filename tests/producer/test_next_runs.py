@@ -103,6 +103,37 @@ def test_a_superseded_job_has_no_next_run(declare):
     assert not ActiveJob.objects.exists()
 
 
+def test_a_superseded_job_that_still_holds_the_key_has_no_next_run(declare):
+    @declare(unique_by=[])
+    def crawl(page: int) -> None:
+        with transaction.atomic():
+            successor = from_outside(crawl.using(replace=True), 100)
+            # As after a crash at the commit.
+            connection.run_on_commit.clear()
+        successor.cancel()
+        crawl.enqueue(page + 1)
+
+    crawl.enqueue(1)
+    run_jobs(max_jobs=1)
+
+    assert not ActiveJob.objects.exists()
+
+
+def test_cancelling_a_job_that_awaits_a_retry_cancels_its_next_run(declare):
+    @declare(unique_by=[], backoff=3600)
+    def poll() -> None:
+        poll.using(delay="1d").enqueue()
+        raise ConnectionError
+
+    first = poll.enqueue()
+    run_jobs(raise_errors=False, max_jobs=1)
+    assert ActiveJob.objects.count() == 2
+
+    first.cancel()
+
+    assert not ActiveJob.objects.exists()
+
+
 def test_cancelling_a_superseded_job_spares_the_next_run_that_replace_has_changed(declare):
     @declare(unique_by=[])
     def crawl(context: JobContext, page: int) -> None:

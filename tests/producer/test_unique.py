@@ -121,6 +121,19 @@ class TestForAPeriod:
         assert later.created
         assert remind.enqueue(order=8).created
 
+    def test_a_bulk_insert_finds_successes_that_are_days_apart(self, db, declare):
+        @declare(unique_by="order", unique_for="30 days")
+        def remind(order: int) -> None:
+            """Do nothing."""
+
+        ids = []
+        for order in (7, 8):
+            ids.append(remind.enqueue(order).id)
+            run_jobs()
+            advance("3 days")
+
+        assert [job.id for job in enqueue_many(remind.prepare(order) for order in (7, 8))] == ids
+
     def test_each_tenant_has_its_own_period(self, db, remind):
         first = remind.using(tenant=1).enqueue(order=7)
         run_jobs()
