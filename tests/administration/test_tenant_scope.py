@@ -1,0 +1,153 @@
+"""For an operator who is limited to some tenants, other tenants' jobs don't exist."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from django.contrib.auth.models import User
+
+from django_pgjobs import JobContext
+from django_pgjobs.administration import operations
+from django_pgjobs.administration.access.system_actors import SystemActor
+from django_pgjobs.administration.operations import schedules, steps
+from django_pgjobs.administration.operations.cancellations import cancel_with_children
+from django_pgjobs.administration.operations.cloning import clone
+from django_pgjobs.administration.operations.enqueueing import enqueue_job
+from django_pgjobs.administration.operations.moves import move
+from django_pgjobs.administration.operations.priorities import prioritize
+from django_pgjobs.administration.operations.rescheduling import reschedule
+from django_pgjobs.exceptions import OperationError, ScheduleNotFound
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.operations import UnfinishedFilter
+from django_pgjobs.testing import run_jobs
+from tests import factories
+from tests.app.jobs import noop
+
+pytestmark = pytest.mark.django_db
+
+OWN, OTHER = 7, 8
+ANNA = SystemActor(name="anna", tenants=frozenset({OWN}))
+
+
+def tenants_of_user(user):
+    return user.tenants
+
+
+def rows_of(tenant):
+    return [
+        list(model.objects.filter(tenant_id=tenant).order_by("id").values())
+        for model in (ActiveJob, CompletedJob)
+    ]
+
+
+def audited_tenants():
+    return list(AuditEntry.objects.filter(actor="anna").values_list("tenants", flat=True))
+
+
+@pytest.mark.parametrize(("tenants", "count"), [(None, 2), ([OWN], 1), ([0], 1), ([], 0)], ids=str)
+def test_only_none_stands_for_all_tenants(settings, tenants, count):
+    settings.PGJOBS = {"OPERATOR_TENANTS": f"{__name__}.tenants_of_user"}
+    user = User(username="anna", is_superuser=True)
+    user.tenants = tenants
+    for tenant in (0, OWN):
+        factories.pending_job(tenant_id=tenant)
+
+    assert operations.count_matching(user, UnfinishedFilter(all=True)) == count
+
+
+@pytest.mark.parametrize(
+    ("action", "make"),
+    [
+        pytest.param(operations.cancel, factories.pending_job, id="cancel"),
+        pytest.param(operations.purge, factories.completed_job, id="purge"),
+        pytest.param(operations.redrive, factories.dead_job, id="redrive"),
+        pytest.param(reschedule, factories.scheduled_job, id="reschedule"),
+        pytest.param(partial(prioritize, priority=5), factories.pending_job, id="prioritize"),
+        pytest.param(partial(move, queue="other"), factories.pending_job, id="move"),
+    ],
+)
+def test_an_action_skips_the_jobs_of_other_tenants(action, make):
+    own, other = make(tenant_id=OWN), make(tenant_id=OTHER)
+    before = rows_of(OTHER)
+
+    result = action(ANNA, [own.id, other.id])
+
+    assert (result.skipped, rows_of(OTHER)) == ([other.id], before)
+    assert audited_tenants() == [[OWN]]
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        operations.force_stop,
+        partial(operations.force_stop, run_again=True),
+        partial(steps.send_message, name="approval"),
+    ],
+    ids=["force stop", "run again", "send message"],
+)
+def test_a_running_job_of_another_tenant_is_not_found(action):
+    own, other = (factories.running_job(tenant_id=tenant) for tenant in (OWN, OTHER))
+
+    assert (action(ANNA, own.id), action(ANNA, other.id)) == (True, False)
+    assert set(map(tuple, audited_tenants())) == {(OWN,)}
+
+
+def test_a_filter_does_not_reveal_the_ids_of_other_tenants():
+    own, _ = (factories.pending_job(tenant_id=tenant) for tenant in (OWN, OTHER))
+
+    result = operations.cancel_matching(ANNA, UnfinishedFilter(all=True))
+
+    assert (result.cancelled, result.skipped) == ([own.id], [])
+
+
+@pytest.mark.parametrize(
+    "create",
+    [
+        lambda tenant: enqueue_job(ANNA, noop, {}, tenant=tenant),
+        lambda tenant: clone(ANNA, factories.completed_job(tenant_id=tenant).id),
+    ],
+    ids=["enqueue", "clone"],
+)
+def test_no_job_is_created_for_another_tenant(create):
+    create(OWN)
+    with pytest.raises(OperationError):
+        create(OTHER)
+
+    assert (ActiveJob.objects.get().tenant_id, audited_tenants()) == (OWN, [[OWN]])
+
+
+@pytest.mark.parametrize(
+    ("action", "enabled"),
+    [
+        (schedules.pause_schedule, True),
+        (schedules.resume_schedule, False),
+        (schedules.run_schedule, True),
+    ],
+)
+def test_a_schedule_of_another_tenant_is_not_found(action, enabled):
+    action(ANNA, factories.CronScheduleFactory(tenant_id=OWN, enabled=enabled).id)
+    with pytest.raises(ScheduleNotFound):
+        action(ANNA, factories.CronScheduleFactory(tenant_id=OTHER, enabled=enabled).id)
+
+    assert audited_tenants() == [[OWN]]
+
+
+@pytest.mark.parametrize(
+    ("of_workflow", "of_child", "is_spared"),
+    [(OWN, OWN, False), (OWN, OTHER, True), (OTHER, OWN, True)],
+)
+def test_a_child_is_cancelled_only_if_its_workflow_is_in_scope_too(
+    declare, of_workflow, of_child, is_spared
+):
+    @declare
+    def workflow(context: JobContext) -> None:
+        context.step("spawn", lambda: noop.using(tenant=of_child, delay="1d").enqueue().id)
+        context.sleep("rest", "1d")
+
+    job = workflow.using(tenant=of_workflow).enqueue()
+    run_jobs()
+
+    cancel_with_children(ANNA, [job.id])
+
+    assert ActiveJob.objects.filter(job_name=noop.name).exists() == is_spared
