@@ -1,6 +1,8 @@
-"""The claimer recovers the jobs that an error or a dead worker has left behind."""
+"""The claimer leaves no job behind: after an error, while it is busy, and when it stops."""
 
 from __future__ import annotations
+
+from datetime import timedelta
 
 from django_pgjobs.models import ActiveJob
 from tests import factories
@@ -31,3 +33,35 @@ def test_until_empty_runs_a_job_that_was_left_blocked(connection, new_worker):
     worker = new_worker(until_empty=True)
 
     assert [job.id for job in worker.started] == [dependent.id]
+
+
+def test_a_stopping_worker_requeues_a_lost_claim(connection, new_worker):
+    factories.pending_job(job_name="backfill")
+    claimer = new_worker().feed.claimer
+    worker_id = ActiveJob.objects.get().locked_by
+    lost = factories.pending_job(job_name="mail")
+    claim_jobs(connection, worker_id=worker_id)
+
+    claimer._after_error()
+    claimer._before_end()
+
+    assert ActiveJob.objects.get(status="pending") == lost
+
+
+def test_a_stopping_worker_claims_nothing(new_worker):
+    worker = new_worker()
+    factories.pending_job(job_name="mail")
+    worker.feed.claimer.prefer("default")
+
+    worker.feed.claimer._stopping.set()
+
+    assert worker.claim() == []
+
+
+def test_a_busy_worker_makes_due_jobs_pending(new_worker):
+    factories.pending_jobs(6, job_name="backfill")
+    factories.scheduled_job(job_name="mail", due_in=timedelta(0))
+
+    new_worker()
+
+    assert not ActiveJob.objects.filter(status="scheduled").exists()

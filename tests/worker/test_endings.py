@@ -7,11 +7,17 @@ import pytest
 from django_pgjobs import Cancel, ChunkedJob, JobContext, signals
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.exceptions import ProcessDied
+from django_pgjobs.exceptions import JobInterrupted, ProcessDied
 from django_pgjobs.states import Outcome
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.end_attempt import decide, end, send_signals, success
-from django_pgjobs.worker.run.outcomes.failures import classify, process_died, released
+from django_pgjobs.worker.run.outcomes.failures import (
+    classify,
+    killed_after_cancel,
+    process_died,
+    released,
+)
+from django_pgjobs.worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from tests.worker.test_attempts import chunk_of, new_attempt
 
 
@@ -124,3 +130,25 @@ def test_only_a_third_crash_in_a_new_process_makes_a_poison_pill(losses, is_firs
     ending = process_died(attempt, ProcessDied("Crashed.", exit_code=-11), "", is_first=is_first)
 
     assert (ending.outcome, ending.may_retry) == (Outcome.LOST, may_retry)
+
+
+def test_a_process_that_the_worker_has_killed_costs_no_attempt():
+    ending = killed_after_cancel(started(), ProcessDied("Killed.", exit_code=-9))
+
+    assert ending.outcome == Outcome.RELEASED
+
+
+def test_an_interruption_before_the_start_costs_no_attempt():
+    attempt = new_attempt(max_attempts=1)
+    attempt.definition = JobDefinition(name="tests.job", function=plain)
+
+    ending = classify(attempt, JobInterrupted("Not started."))
+
+    assert (ending.outcome, ending.has_started) == (Outcome.RELEASED, False)
+
+
+@pytest.mark.parametrize(("max_attempts", "outcome"), [(1, "failed"), (2, "released")])
+def test_a_shutdown_excuses_a_failure_unless_the_job_runs_once(max_attempts, outcome):
+    attempt = started(max_attempts=max_attempts)
+
+    assert uncounted_after_shutdown(attempt, classify(attempt, OSError())).outcome == outcome

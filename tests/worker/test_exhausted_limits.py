@@ -346,6 +346,20 @@ class TestWorkers:
             processes.wait_for_status(job.id, "completed")
 
 
+def test_resuming_a_limit_leaves_one_with_a_longer_name_exhausted(db, declare, caller):
+    @declare(limits=[Limit("api2", concurrency=5)])
+    def other():
+        raise LimitExhausted("api2", HOUR)
+
+    caller(HOUR, limits=[KEYED]).enqueue("a")
+    other.enqueue()
+    run_jobs()
+
+    change_limit("api", resume=True)
+
+    assert LimitUse.objects.get().gate.endswith("api2")
+
+
 class TestProblems:
     @staticmethod
     def texts(connection):

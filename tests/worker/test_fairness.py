@@ -404,3 +404,13 @@ def test_a_share_that_is_larger_than_a_claim_continues_in_the_next(connection):
         served.update(job.tenant_id for job in claims.claim(connection, 4))
 
     assert served[0] / served.total() == pytest.approx(0.5, abs=0.1)
+
+
+def test_a_light_tenant_is_served_while_the_jobs_of_a_heavy_one_are_locked(connection, connect):
+    for tenant, weight in ((1, 1000), (2, 1)):
+        configure(connection, tenant, weight=weight)
+        fill(connection, tenant, 3)
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active WHERE tenant_id = 1 FOR UPDATE")
+
+        assert [job.tenant_id for job in claimer().claim(connect(), 1)] == [2]

@@ -274,3 +274,33 @@ def test_the_last_job_of_a_batch_unblocks_its_callback(connection, finisher, ato
     finisher.take_step()
 
     assert ActiveJob.objects.get().status == "pending"
+
+
+def test_a_failure_does_not_count_once_the_breaker_of_its_key_is_open(finisher, start):
+    attempt = start()
+    attempt.job.breaker = "bank/7"
+    factories.BreakerFactory(name="bank/7", keyed_by="bank", job_names=[], state="open")
+    finisher.submit(attempt, ending_of(attempt))
+
+    finisher.take_step()
+
+    assert ActiveJob.objects.get().attempt == 0
+
+
+def test_dependents_that_a_late_cancellation_reaches_are_announced(finisher, connection):
+    job, announced = noop.enqueue(), []
+    dependent = noop.using(after=job).enqueue()
+    attempt = claim(connection)
+    job.cancel()
+    finisher.submit(attempt, Success(*attempt.key, None, overrides_cancellation=True))
+
+    def note(job_ids, **kwargs):
+        announced.extend(job_ids)
+
+    signals.jobs_cancelled.connect(note)
+    try:
+        finisher.take_step()
+    finally:
+        signals.jobs_cancelled.disconnect(note)
+
+    assert (job.status, announced) == ("completed", [dependent.id])

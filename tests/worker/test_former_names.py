@@ -8,9 +8,10 @@ import pytest
 
 from django_pgjobs import Breaker, Limit, enqueue, job, operations, schedule
 from django_pgjobs.administration.cron.declared_schedules import synchronize
+from django_pgjobs.administration.operations.schedules import run_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler
+from django_pgjobs.exceptions import DuplicateJobName, InvalidHandler, OperationError
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.finish.tally import Tally
@@ -118,6 +119,14 @@ def test_the_holder_of_a_key_under_the_current_name_is_preferred(db, rename):
     current = factories.pending_job(job_name="new", idempotency_key="value=7")
 
     assert new.enqueue(7).id == current.id
+
+
+def test_a_schedule_is_not_run_while_a_former_name_holds_the_key(db, rename):
+    waiting, new = rename(unique_by="value")
+    row = factories.CronScheduleFactory(job_name=new.name, payload={"value": 7})
+
+    with pytest.raises(OperationError, match=str(waiting.id)):
+        run_schedule(None, row.id)
 
 
 def test_all_names_share_a_breaker_and_a_retry_budget(connection, deploy):

@@ -6,6 +6,7 @@ import math
 import threading
 from datetime import timedelta
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
@@ -40,7 +41,13 @@ def queues():
 
 
 @pytest.fixture
-def heartbeat(tables, in_flight, unwanted, queues):
+def worker():
+    """Return what the heartbeat and its worker tell each other."""
+    return SimpleNamespace(drains=[], isolated=threading.Event(), stopping=threading.Event())
+
+
+@pytest.fixture
+def heartbeat(tables, in_flight, unwanted, queues, worker):
     session = Session("default", "pgjobs test")
     yield Heartbeat(
         session=session,
@@ -55,9 +62,10 @@ def heartbeat(tables, in_flight, unwanted, queues):
         channel=None,
         release="b41f9c2",
         measurements=Measurements(),
-        on_drain=lambda is_draining: None,
+        on_drain=worker.drains.append,
         on_unwanted=unwanted.append,
-        on_isolation=lambda: None,
+        on_isolation=worker.isolated.set,
+        is_told_to_stop=worker.stopping.is_set,
         random=Random(1),
     )
     session.close()
@@ -230,7 +238,7 @@ def test_a_force_stop_is_told_from_a_lost_lease(heartbeat, attempt, unwanted):
     assert (attempt.context._stop_reason, unwanted) == (StopReason.FORCE_STOP, [attempt])
 
 
-def test_a_worker_stays_drained_after_a_server_crash_has_removed_its_row(heartbeat):
+def test_a_worker_stays_drained_after_a_server_crash_has_removed_its_row(heartbeat, worker):
     heartbeat.beat()
     drain_worker(None, WORKER)
     heartbeat.beat()
@@ -239,3 +247,30 @@ def test_a_worker_stays_drained_after_a_server_crash_has_removed_its_row(heartbe
     heartbeat.beat()
 
     assert JobWorker.objects.get().is_draining
+    assert worker.drains == [False, True, True]
+
+
+def test_the_worker_learns_that_it_is_isolated(heartbeat, worker, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.finish.heartbeat.monotonic", lambda: math.inf)
+
+    heartbeat._after_error()
+
+    assert worker.isolated.is_set()
+
+
+def test_a_stop_signal_is_recorded_before_the_next_beat_is_due(heartbeat, worker, connection):
+    heartbeat._stopping.set()
+    heartbeat.take_step()
+    worker.stopping.set()
+
+    heartbeat.take_step()
+
+    assert connection.execute("SELECT is_stopping FROM job_workers").fetchall() == [(True,)]
+
+
+def test_a_worker_that_stops_removes_its_row(heartbeat):
+    heartbeat.beat()
+
+    heartbeat._before_end()
+
+    assert not JobWorker.objects.exists()

@@ -107,6 +107,25 @@ def test_progress_does_not_restore_the_excuses(connect, declare, background, exc
     assert ending.outcome == outcome
 
 
+def test_a_refused_connection_has_excuses_of_its_own(connect, declare, background):
+    @declare
+    def handler():
+        other = connections.create_connection("default")
+        # The server is no standby, so libpq refuses it.
+        other.settings_dict = {
+            **other.settings_dict,
+            "OPTIONS": {"target_session_attrs": "standby"},
+        }
+        other.ensure_connection()
+
+    handler.enqueue()
+    ActiveJob.objects.update(meta={"outages": {"interrupted": 5}})
+
+    ending = background(run_attempt, claim(connect()), registry, DeadlineWatch()).result()
+
+    assert ending.outcome == "released"
+
+
 def test_a_timeout_that_breaks_the_connection_counts(run):
     def handler():
         try:
