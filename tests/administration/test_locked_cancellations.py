@@ -6,6 +6,9 @@ import pytest
 from django.db import connection as django_connection
 
 from django_pgjobs import operations
+from django_pgjobs.administration.operations import force_stops
+from django_pgjobs.exceptions import OperationError
+from django_pgjobs.models import ActiveJob
 from tests import factories
 
 
@@ -24,3 +27,19 @@ def test_it_outlasts_a_brief_lock(connection, make):
         done = operations.cancel(job.pk)
 
     assert done.cancelled + done.requested == [job.pk]
+
+
+@pytest.mark.parametrize("run_again", [False, True])
+def test_a_force_stop_names_the_session_that_has_locked_the_job(
+    connection, monkeypatch, run_again
+):
+    monkeypatch.setattr(force_stops, "_TRIES", 2)
+    monkeypatch.setattr(force_stops, "_RETRY_AFTER", 0)
+    job = factories.running_job()
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active FOR UPDATE")
+
+        with pytest.raises(OperationError, match=str(connection.info.backend_pid)):
+            force_stops.force_stop(None, job.id, run_again=run_again)
+
+    assert ActiveJob.objects.get().status == "running"

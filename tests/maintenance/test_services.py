@@ -1,15 +1,20 @@
-"""Stager, expirer, presence: nothing to do, something to do, more than one batch."""
+"""The small services: nothing to do, something to do, more than one batch."""
 
 from __future__ import annotations
 
 from datetime import timedelta
 
+from django_pgjobs import JobContext
+from django_pgjobs.maintenance.children import ChildSweeper
 from django_pgjobs.maintenance.presence import PresenceKeeper
 from django_pgjobs.maintenance.stager import Expirer, Stager
+from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from django_pgjobs.outbox import publish
 from django_pgjobs.states import JobStatus
+from django_pgjobs.testing import run_jobs
 from tests import factories
+from tests.app.jobs import noop
 
 PAST = timedelta(seconds=-1)
 
@@ -101,3 +106,31 @@ def test_workers_that_are_unresponsive_for_two_leases_are_removed(connection):
 
     assert report.touched == ["lost"]
     assert list(JobWorker.objects.values_list("worker_id", flat=True)) == ["alive"]
+
+
+def test_more_than_one_batch_of_a_replaced_workflows_children_is_cancelled(
+    connection, declare, settings
+):
+    settings.PGJOBS = {"FULL_REPLACE": True}
+
+    @declare(unique_by=[])
+    def workflow(context: JobContext) -> None:
+        context.step("spawn", lambda: [noop.using(delay="1d").enqueue().id for _ in range(3)])
+        context.sleep("rest", "1d")
+
+    workflow.enqueue()
+    run_jobs()
+    workflow.using(replace=True).enqueue()
+
+    reports = [ChildSweeper().run_once(connection, batch_size=2) for _ in range(2)]
+
+    assert [(len(report.touched), report.is_full) for report in reports] == [(2, True), (1, False)]
+
+
+def test_more_than_one_batch_of_messages_is_checked(connection):
+    for _ in range(3):
+        noop.enqueue().send("approval")
+
+    reports = [Resumer().run_once(connection, batch_size=2) for _ in range(2)]
+
+    assert [report.is_full for report in reports] == [True, False]

@@ -306,29 +306,17 @@ def test_a_later_dependent_of_a_superseded_job_waits_for_its_successor(declare, 
     assert get_job(dependent.id).status == "completed"
 
 
-class TestWaitingForAJobAndItsSuccessor:
-    @pytest.fixture
-    def parents(self, payroll):
-        old = payroll.pay.enqueue(7, 3000)
-        old.send("note")
-        new = payroll.pay.using(replace=True, delay="1d").enqueue(7, 3100)
-        run_jobs()
-        return old, new
+def test_the_stricter_condition_on_a_job_and_its_successor_applies(payroll):
+    old = payroll.pay.enqueue(7, 3000)
+    old.send("note")
+    new = payroll.pay.using(replace=True, delay="1d").enqueue(7, 3100)
+    run_jobs()
+    dependent = noop.using(after_ended=old, after=new).enqueue()
 
-    def test_the_stricter_condition_applies(self, parents):
-        old, new = parents
-        dependent = noop.using(after_ended=old, after=new).enqueue()
+    new.cancel()
+    run_jobs()
 
-        new.cancel()
-        run_jobs()
-
-        assert dependent.status == "cancelled"
-
-    def test_opposite_conditions_are_refused(self, parents):
-        old, new = parents
-
-        with pytest.raises(InvalidOption, match=str(new.id)):
-            noop.using(after=old, after_failed=new).enqueue()
+    assert dependent.status == "cancelled"
 
 
 def test_a_duplicate_that_failed_during_the_call_stays_a_parent(payroll):

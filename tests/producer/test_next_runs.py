@@ -111,12 +111,13 @@ def test_a_superseded_job_that_still_holds_the_key_has_no_next_run(declare):
             # As after a crash at the commit.
             connection.run_on_commit.clear()
         successor.cancel()
-        crawl.enqueue(page + 1)
+        created.append(crawl.enqueue(page + 1).created)
 
+    created = []
     crawl.enqueue(1)
     run_jobs(max_jobs=1)
 
-    assert not ActiveJob.objects.exists()
+    assert created == [False]
 
 
 def test_cancelling_a_job_that_awaits_a_retry_cancels_its_next_run(declare):
