@@ -14,7 +14,6 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.store.finish import EndedJob, Success
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
-from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.fix_workers import PATIENCE
 from tests.worker.running import run_attempt
 from tests.worker.test_execution import attempt_of
@@ -28,7 +27,7 @@ def finish(caplog):
         pass
 
     def finish():
-        executor.submit(run_attempt, attempt := attempt_of(), registry, DeadlineWatch()).result()
+        executor.submit(run_attempt, attempt := attempt_of(), registry).result()
         return attempt
 
     caplog.set_level(logging.INFO, "django_pgjobs.worker")

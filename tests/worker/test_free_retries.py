@@ -20,7 +20,6 @@ from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.execution import begin
 from django_pgjobs.worker.run.outcomes.failures import released
-from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
 from tests.store import calls
 from tests.worker.running import run_attempt
@@ -37,7 +36,7 @@ def last_attempt():
 
 
 def call_handler(attempt):
-    return run_attempt(attempt, registry, DeadlineWatch())
+    return run_attempt(attempt, registry)
 
 
 @pytest.fixture

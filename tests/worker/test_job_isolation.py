@@ -15,7 +15,6 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.attempts import Attempt
-from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.running import run_attempt
 from tests.worker.test_event_loop import claimed
 
@@ -44,7 +43,7 @@ def test_each_job_starts_from_the_context_that_the_project_set_up():
     def run(number):
         context = JobContext(id=number, name="tests.job")
         attempt = Attempt(claimed(number, "tests.job"), context, PROCESSES)
-        return json.loads(thread.run(run_attempt, attempt, registry, DeadlineWatch()).result)
+        return json.loads(thread.run(run_attempt, attempt, registry).result)
 
     # Not in the test's own thread, whose database connections a job would clean up.
     with ThreadPoolExecutor(1) as executor:

@@ -14,7 +14,6 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
-from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.worker.running import run_attempt
 from tests.worker.test_connection_health import query
 from tests.worker.test_finisher import claim, write
@@ -31,9 +30,7 @@ def run(connect, declare):
             for _ in range(20):
                 if ActiveJob.objects.update(status="pending"):
                     attempt = claim(session)
-                    outcome = thread.submit(
-                        run_attempt, attempt, registry, DeadlineWatch()
-                    ).result()
+                    outcome = thread.submit(run_attempt, attempt, registry).result()
                     write(AttemptsInFlight({"threads": Load(1)}), [(attempt, outcome)])
         return list(JobAttempt.objects.order_by("claim").values_list("outcome", flat=True))
 
@@ -102,7 +99,7 @@ def test_progress_does_not_restore_the_excuses(connect, declare, background, exc
     handler.enqueue()
     ActiveJob.objects.update(meta={"outages": {"interrupted": excused}})
 
-    ending = background(run_attempt, claim(connect()), registry, DeadlineWatch()).result()
+    ending = background(run_attempt, claim(connect()), registry).result()
 
     assert ending.outcome == outcome
 
@@ -121,7 +118,7 @@ def test_a_refused_connection_has_excuses_of_its_own(connect, declare, backgroun
     handler.enqueue()
     ActiveJob.objects.update(meta={"outages": {"interrupted": 5}})
 
-    ending = background(run_attempt, claim(connect()), registry, DeadlineWatch()).result()
+    ending = background(run_attempt, claim(connect()), registry).result()
 
     assert ending.outcome == "released"
 
