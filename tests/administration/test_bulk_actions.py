@@ -20,6 +20,7 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.store.redrives import Ends
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
+from tests.store.rows import FUTURE
 
 SECOND = timedelta(seconds=1)
 
@@ -31,9 +32,9 @@ def small_batches(monkeypatch):
     monkeypatch.setattr(pace, "BATCH", 2)
 
 
-def redrive(**options):
+def redrive(until=None, **options):
     """Request a redrive of all dead jobs."""
-    wanted = UnsuccessfulFilter()
+    wanted = UnsuccessfulFilter(until=until)
     total = bulk.preview(None, wanted).count
     return bulk.ask(None, "redrive", wanted, reason="Fixed.", total=total, **options)
 
@@ -64,10 +65,11 @@ def test_each_job_is_processed_once_and_later_jobs_are_not(small_batches):
 
 
 @pytest.mark.django_db
-def test_a_job_that_dies_after_the_request_is_not_redriven():
+@pytest.mark.parametrize("until", [None, FUTURE])
+def test_a_job_that_dies_after_the_request_is_not_redriven(until):
     running = factories.running_job(max_attempts=1)
     dead = factories.dead_job()
-    act = redrive()
+    act = redrive(until)
     end(connections["default"], running, error_class="E", error_message="e")
     assert CompletedJob.objects.filter(pk=running.pk, status=JobStatus.DEAD).exists()
 

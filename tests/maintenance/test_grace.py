@@ -62,11 +62,13 @@ def test_an_outage_between_two_runs_is_noticed(connection, session):
     assert reap(reaper, session) == []
 
 
-def test_a_job_whose_row_was_locked_gets_its_grace_too(connection, session):
+@pytest.mark.parametrize("jobs", [1, 2])
+def test_a_job_whose_row_was_locked_gets_its_grace_too(connection, session, jobs):
     reaper = make_reaper()
-    factories.running_job(lease_expired_by=EXPIRED)
+    for _ in range(jobs):
+        factories.running_job(lease_expired_by=EXPIRED)
     with connection.transaction():
-        connection.execute("SELECT FROM jobs_active FOR UPDATE")
+        connection.execute("SELECT FROM jobs_active LIMIT 1 FOR UPDATE")
         reap(reaper, session)
 
     assert reap(reaper, session) == reap(make_reaper(), session) == []

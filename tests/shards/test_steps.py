@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import psycopg
 import pytest
-from django.db import transaction
+from django.db import connections, transaction
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.administration.tenant_moves import TenantMove
@@ -18,7 +18,7 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.fix_database import conninfo_of
 
 from .conftest import ABROAD, down, layout
-from .jobs import where
+from .jobs import resume, where
 
 pytestmark = pytest.mark.usefixtures("shards")
 
@@ -130,3 +130,16 @@ def test_a_message_that_would_survive_a_rollback_is_rejected(flow, alias):
         assert not JobMessage.objects.using("eu").exists()
         # Like every operation, and so the admin with ATOMIC_REQUESTS, it has its own transaction.
         assert operations.send_message(job, "early")
+
+
+def test_a_cursor_moves_to_a_shard_with_lower_fencing_tokens(settings):
+    job = resume.using(tenant=ABROAD).enqueue()
+    run_jobs(raise_errors=False)
+    with connections["eu"].cursor() as cursor:
+        cursor.execute("UPDATE job_cursors SET fence_token = %s", [2**62])
+
+    move_home(settings).run()
+    advance("10m")
+    run_jobs()
+
+    assert job.result == "from eu to home"

@@ -7,15 +7,9 @@ from django.db import connection
 
 from django_pgjobs.exceptions import EnqueueError
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import (
-    cursors,
-    steps,
-)
+from django_pgjobs.store import cursors, steps
 from tests import factories
-from tests.factories import (
-    cancelled_job,
-    running_job,
-)
+from tests.factories import cancelled_job, running_job
 from tests.store import calls, rows
 from tests.store.rows import FUTURE, HOUR, OTHER, PAST, select
 

@@ -5,15 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    breakers,
-    steps,
-)
+from django_pgjobs.store import breakers, steps
 from tests import factories
-from tests.factories import (
-    WORKER,
-    running_job,
-)
+from tests.factories import WORKER, running_job
 from tests.store import rows
 from tests.store.rows import FUTURE, HOUR, PAST, blocked_job, select
 

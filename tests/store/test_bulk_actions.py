@@ -6,20 +6,10 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.states import SETTLE
-from django_pgjobs.store import (
-    administer,
-    hung_jobs,
-    redrives,
-)
+from django_pgjobs.store import administer, hung_jobs, redrives
 from django_pgjobs.store.gates import hooks
 from tests import factories
-from tests.factories import (
-    cancelled_job,
-    completed_job,
-    dead_job,
-    pending_job,
-    running_job,
-)
+from tests.factories import cancelled_job, completed_job, dead_job, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import FUTURE, NAME, OTHER, PAST, ids, select
 

@@ -5,13 +5,8 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    children,
-)
-from tests.factories import (
-    pending_job,
-    running_job,
-)
+from django_pgjobs.store import children
+from tests.factories import pending_job, running_job
 from tests.store import rows
 from tests.store.rows import OTHER, ids, select
 

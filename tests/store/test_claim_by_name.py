@@ -5,16 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    bypass,
-    claim,
-)
+from django_pgjobs.store import bypass, claim
 from tests import factories
-from tests.factories import (
-    WORKER,
-    pending_job,
-    running_job,
-)
+from tests.factories import WORKER, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import HOUR, NAME, PAST, ids
 

@@ -5,17 +5,10 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    finish,
-)
+from django_pgjobs.store import finish
 from django_pgjobs.store.gates import batches, chains, dependencies, hooks
 from tests import factories
-from tests.factories import (
-    cancelled_job,
-    completed_job,
-    pending_job,
-    running_job,
-)
+from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import OTHER, PAST, blocked_job, ids, select
 

@@ -6,16 +6,9 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store import (
-    cursors,
-    finish,
-    steps,
-)
+from django_pgjobs.store import cursors, finish, steps
 from tests import factories
-from tests.factories import (
-    WORKER,
-    running_job,
-)
+from tests.factories import WORKER, running_job
 from tests.store import rows
 from tests.store.rows import HOUR
 

@@ -7,21 +7,11 @@ import json
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    enqueue,
-    keys,
-    redrives,
-    replacement,
-    schedules,
-)
+from django_pgjobs.producer.keys.debounce import update_outdated
+from django_pgjobs.store import enqueue, keys, redrives, replacement, schedules
 from django_pgjobs.store.job_rows import KeyPolicy
 from tests import factories
-from tests.factories import (
-    cancelled_job,
-    completed_job,
-    pending_job,
-    running_job,
-)
+from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import rows
 from tests.store.calls import firing
 from tests.store.rows import FUTURE, HOUR, OTHER, PAST, blocked_job, ids, new_job, select
@@ -158,6 +148,15 @@ class TestDebounce:
         outdated = keys.lock_outdated(connection, [job.id])
 
         assert [json.loads(one.payload)["call"] for one in outdated] == calls
+
+    def test_the_latest_arguments_come_with_their_version(self):
+        job = debounced_job(1)
+        debounced_job(2, completed_job, payload_version=3)
+
+        update_outdated(connection, [job.id])
+
+        job.refresh_from_db()
+        assert (job.payload, job.payload_version) == ({"call": 2}, 3)
 
     def test_the_last_job_that_has_started_supersedes_the_others(self):
         first, second = debounced_job(1, running_job), debounced_job(2, running_job)

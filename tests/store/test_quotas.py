@@ -5,9 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    quotas,
-)
+from django_pgjobs.store import quotas
 from tests import factories
 from tests.store import rows
 from tests.store.rows import HOUR, new_job, select

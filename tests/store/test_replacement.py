@@ -5,15 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    replacement,
-)
+from django_pgjobs.store import replacement
 from django_pgjobs.store.gates import batches
-from tests.factories import (
-    cancelled_job,
-    completed_job,
-    pending_job,
-)
+from tests.factories import cancelled_job, completed_job, pending_job
 from tests.store import rows
 from tests.store.rows import OTHER, blocked_job, ids, select
 

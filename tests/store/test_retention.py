@@ -5,16 +5,10 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    erasure,
-)
+from django_pgjobs.store import cursors, erasure
 from django_pgjobs.store.gates import batches, dependencies
 from django_pgjobs.store.maintenance import upkeep
-from tests.factories import (
-    cancelled_job,
-    completed_job,
-    pending_job,
-)
+from tests.factories import cancelled_job, completed_job, dead_job, pending_job
 from tests.store import rows
 from tests.store.rows import HOUR, NAME, OTHER, PAST, ids, select
 
@@ -96,3 +90,10 @@ def test_a_purge_leaves_a_hook_the_outcome_that_enqueued_it():
     erasure.purge_jobs(connection, [job.id])
 
     assert select("status", "job_dependencies") == ["dead"]
+
+
+@pytest.mark.parametrize("create", [pending_job, completed_job, cancelled_job, dead_job])
+def test_a_cursor_is_kept_while_its_job_can_run_again(create):
+    rows.insert("job_cursors", job_id=create().id, fence_token=1, cursor="7")
+
+    assert cursors.prune_cursors(connection, limit=10) == (create is completed_job)

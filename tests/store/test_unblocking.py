@@ -7,20 +7,11 @@ from django.db import connection
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import (
-    administer,
-    finish,
-    pauses,
-    replacement,
-)
+from django_pgjobs.store import administer, finish, pauses, replacement
 from django_pgjobs.store.gates import admission, dependencies, unblocking
 from django_pgjobs.store.job_rows import KeyPolicy
 from tests import factories
-from tests.factories import (
-    WORKER,
-    pending_job,
-    running_job,
-)
+from tests.factories import WORKER, pending_job, running_job
 from tests.store import rows
 from tests.store.rows import FUTURE, HOUR, OTHER, PAST, blocked_job, ids, new_job, select
 

@@ -9,9 +9,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.store import schedules
 from django_pgjobs.store.maintenance import upkeep
 from tests import factories
-from tests.factories import (
-    running_job,
-)
+from tests.factories import running_job
 from tests.store import calls, rows
 from tests.store.rows import FUTURE, HOUR, OTHER, PAST, select
 

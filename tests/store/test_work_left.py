@@ -5,17 +5,10 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.store import (
-    children,
-    claim,
-    enqueue,
-)
+from django_pgjobs.store import children, claim, enqueue
 from django_pgjobs.store.maintenance import upkeep
 from tests import factories
-from tests.factories import (
-    pending_job,
-    running_job,
-)
+from tests.factories import pending_job, running_job
 from tests.store import calls, rows
 from tests.store.rows import FUTURE, HOUR, PAST
 
