@@ -86,10 +86,10 @@ def test_tenants_that_are_counted_in_a_sample_have_a_plus(connection, monkeypatc
         return [problem.detail.split()[1] for problem in problems_of(connection)]
 
     assert counts() == ["6"] * 3
-    monkeypatch.setattr(lateness, "_ATTEMPTS_EACH", 3)
+    monkeypatch.setattr(lateness, "_ATTEMPTS_EACH", 4)
     monkeypatch.setattr(lateness, "COUNT_AT_MOST", 5)
     monkeypatch.setattr(health, "COUNT_AT_MOST", 5)
-    assert counts() == ["5+", "1+", "5+"]
+    assert counts() == ["5+", "2+", "5+"]
 
 
 def test_a_limited_user_sees_only_their_own_failing_jobs(operator, settings, monkeypatch):
