@@ -29,6 +29,17 @@ class Declarations:
         self.registry, self._list_hooks = registry, list_hooks
         self._read()
 
+    def _read(self) -> None:
+        # Read the version first, so that anything added from now on is picked up next time.
+        self._version = self.registry.version
+        named = [(name, one) for one in self.registry for name in one.names]
+        self.limited = {name: one for name, one in named if one.limits}
+        self.debounced = {name for name, one in named if one.debounce}
+        self.guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
+        self._limits, self._hooks = self.registry.limits(), self._list_hooks()
+        self._options = list_declarations(self.registry)
+        self._store_at = 0.0
+
     def load(self, connection: Executor, job_names: Iterable[str]) -> None:
         """Import the modules of unknown jobs, and store what they declare.
 
@@ -50,17 +61,6 @@ class Declarations:
         """Store the limits again if all were stored, because a row has been deleted since."""
         if not self._limits:
             self._limits, self._store_at = self.registry.limits(), 0.0
-
-    def _read(self) -> None:
-        # Read the version first, so that anything added from now on is picked up next time.
-        self._version = self.registry.version
-        named = [(name, one) for one in self.registry for name in one.names]
-        self.limited = {name: one for name, one in named if one.limits}
-        self.debounced = {name for name, one in named if one.debounce}
-        self.guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
-        self._limits, self._hooks = self.registry.limits(), self._list_hooks()
-        self._options = list_declarations(self.registry)
-        self._store_at = 0.0
 
     def _store(self, connection: Executor) -> None:
         # If another session has locked a row, its stored values apply until it can be written.

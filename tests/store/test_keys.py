@@ -7,9 +7,9 @@ import json
 import pytest
 from django.db import connection
 
-from django_pgjobs.producer.keys.debounce import update_outdated
 from django_pgjobs.store import enqueue, keys, redrives, replacement, schedules
 from django_pgjobs.store.job_rows import KeyPolicy
+from django_pgjobs.worker.debounce import update_outdated
 from tests import factories
 from tests.factories import cancelled_job, completed_job, pending_job, running_job
 from tests.store import rows

@@ -25,7 +25,6 @@ from psycopg import errors
 from ... import signals
 from ...definitions.declarations import settle_attempts
 from ...producer.gates.unblocking import cancel_late_children
-from ...producer.keys.debounce import update_outdated
 from ...schema.gate_names import BREAKER, GROUP, SUPERSEDED
 from ...store.breakers import check_breakers
 from ...store.children import check_children
@@ -43,6 +42,7 @@ from ...store.gates.admission import (
 )
 from ...store.keys import keep_debounced
 from ...store.replacement import find_superseded
+from ..debounce import update_outdated
 from ..declarations import Declarations
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
 
