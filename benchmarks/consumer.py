@@ -104,6 +104,8 @@ def main() -> None:
     claimer = make_claimer(f"consumer:{os.getpid()}", os.getpid())
     stopping = threading.Event()
     with connect("default", "benchmark consumer") as connection:
+        # A worker would retry an outcome whose row maintenance has locked. Waiting takes as long.
+        connection.execute("SET lock_timeout = 0")
         print("ready", flush=True)
         sys.stdin.readline()
         threading.Thread(target=_wait_for_end, args=(stopping,), daemon=True).start()

@@ -49,6 +49,7 @@ class Consumers:
 
     def stop(self) -> None:
         """Stop them, and read the rest of their reports."""
+        assert self.are_alive, "A consumer crashed, so the measurement is invalid."
         for child in self._children:
             assert child.stdin is not None
             child.stdin.close()
