@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 import psycopg
 
 from .. import signals
 from ..store.claim import list_queues, stage_jobs, wake_idle_workers
-from ..store.execute import JobId
 from ..store.expiry import expire_retries
 from ..store.maintenance.upkeep import expire_jobs
 from .service import Report
@@ -50,17 +48,13 @@ class Expirer:
 
     interval: timedelta = timedelta(seconds=10)
     name: str = "expirer"
+    now: datetime | None = None
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Expire one batch."""
-        expired = expire_jobs(connection, limit=batch_size)
+        expired = expire_jobs(connection, limit=batch_size, now=self.now)
         expired += expire_retries(connection, limit=batch_size)
-        self.report(expired)
+        if expired:
+            signals.jobs_cancelled.send_robust(type(self), job_ids=expired, reason="expired")
         ended = expired + expire_retries(connection, limit=batch_size, events=True)
         return Report(touched=ended, is_full=len(ended) >= batch_size)
-
-    @classmethod
-    def report(cls, expired: Sequence[JobId]) -> None:
-        """Send ``jobs_cancelled`` for the jobs that have expired."""
-        if expired:
-            signals.jobs_cancelled.send_robust(cls, job_ids=expired, reason="expired")

@@ -41,9 +41,8 @@ from ..states import Outcome
 from ..store.breakers import list_holders
 from ..store.claim import list_queues, stage_jobs
 from ..store.connections.sessions import Session
-from ..store.expiry import expire_retries
 from ..store.finish import AttemptOutcome, Ending
-from ..store.maintenance.upkeep import end_pauses, expire_jobs, read_clock, reap_leases
+from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
 from ..worker.attempts import Attempt
 from ..worker.claim.queue_order import QueueOrder
 from ..worker.feed import Feed
@@ -166,9 +165,7 @@ class InlineWorker(Worker):
         )
         for attempt in lost:
             signals.attempt_lost.send_robust(Reaper, attempt=attempt)
-        Expirer.report(expire_jobs(connection, limit=_ALL, now=now))
-        Expirer.report(expire_retries(connection, limit=_ALL))
-        expire_retries(connection, limit=_ALL, events=True)
+        Expirer(now=now).run_once(connection, batch_size=_ALL)
         sweep_children(connection, limit=_ALL)
         end_pauses(connection)
         stage_jobs(connection, limit=_ALL, now=now)
