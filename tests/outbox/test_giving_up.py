@@ -118,7 +118,7 @@ def test_a_retry_that_is_claimed_just_too_late_is_still_sent(settings, monkeypat
     publish("placed", "refuse", to="customers")
     wait("1s")
     # Maintenance hasn't looked yet.
-    monkeypatch.setattr("django_pgjobs.testing.worker.expire_retries", lambda *a, **kw: [])
+    monkeypatch.setattr(Expirer, "run_once", lambda *args, **kwargs: None)
 
     wait("2h")
 
