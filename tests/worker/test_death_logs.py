@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 from datetime import timedelta
+
+import pytest
 
 from django_pgjobs import signals
 from django_pgjobs.maintenance.reaper import Reaper
-from django_pgjobs.states import JobStatus
+from django_pgjobs.states import EXPECTED, JobStatus
+from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.store.maintenance.upkeep import ReapedAttempt
 from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.worker.run.outcomes.end_attempt import decide
+from django_pgjobs.worker.run.outcomes.failures import classify
+from tests.worker.test_endings import started
 
 
 def levels(caplog):
@@ -34,3 +41,16 @@ def test_a_death_by_an_expired_lease_is_an_error(caplog):
         signals.attempt_lost.send(Reaper, attempt=ReapedAttempt(7, "x", "q", "w", 1, status))
 
     assert levels(caplog) == ["ERROR"]
+
+
+@pytest.mark.parametrize(("is_expected", "level"), [(False, "ERROR"), (True, "INFO")])
+def test_a_death_is_logged_with_its_error_unless_that_is_expected(caplog, is_expected, level):
+    caplog.set_level(logging.INFO, "django_pgjobs.worker")
+    attempt, error = started(), ValueError()
+    ending = replace(classify(attempt, error), fingerprint=EXPECTED if is_expected else None)
+    decide(attempt, ending, error)
+
+    attempt.report(EndedJob(attempt.job.id, "dead", None, "failed"))
+
+    (record,) = caplog.records
+    assert (record.levelname, record.exc_info is None) == (level, is_expected)

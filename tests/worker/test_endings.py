@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
+import json
+from asyncio import CancelledError
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+
 import pytest
 
-from django_pgjobs import Cancel, ChunkedJob, JobContext, signals
+from django_pgjobs import Cancel, ChunkedJob, JobContext, Retry, Snooze, signals
+from django_pgjobs.conf import LONGEST_DURATION
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.exceptions import JobInterrupted, ProcessDied
-from django_pgjobs.states import Outcome
+from django_pgjobs.exceptions import EventRefused, JobInterrupted, JobTimeout, ProcessDied
+from django_pgjobs.states import FREE_SHUTDOWNS, Outcome
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.end_attempt import decide, end, send_signals, success
 from django_pgjobs.worker.run.outcomes.failures import (
@@ -17,8 +24,13 @@ from django_pgjobs.worker.run.outcomes.failures import (
     process_died,
     released,
 )
+from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
 from django_pgjobs.worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
+from tests.worker import test_reports
 from tests.worker.test_attempts import chunk_of, new_attempt
+from tests.worker.test_timers import settled
+
+heard = test_reports.heard
 
 
 def plain() -> None: ...
@@ -152,3 +164,141 @@ def test_a_shutdown_excuses_a_failure_unless_the_job_runs_once(max_attempts, out
     attempt = started(max_attempts=max_attempts)
 
     assert uncounted_after_shutdown(attempt, classify(attempt, OSError())).outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("used", "outcome"), [(FREE_SHUTDOWNS - 1, "released"), (FREE_SHUTDOWNS, "failed")]
+)
+def test_shutdowns_excuse_a_limited_number_of_failures(used, outcome):
+    attempt = started(meta=json.dumps({"outages": {"shutdown": used}}))
+
+    assert uncounted_after_shutdown(attempt, classify(attempt, OSError())).outcome == outcome
+
+
+@pytest.mark.parametrize(
+    ("error", "number", "reason", "expected"),
+    [
+        (Retry, 3, StopReason.NONE, [("finished", "failed", False), ("failed", "failed", False)]),
+        (
+            JobTimeout,
+            2,
+            StopReason.NONE,
+            [("finished", "timeout", True), ("failed", "timeout", True)],
+        ),
+        (OSError, 1, StopReason.CANCELLED, [("finished", "cancelled", False)]),
+        (Cancel, 1, StopReason.LEASE_LOST, [("finished", "lost", True)]),
+    ],
+)
+def test_job_failed_is_sent_for_a_failure_that_is_recorded(heard, error, number, reason, expected):
+    attempt, raised = started(attempt=number), error()
+    tell_to_stop(attempt.context, reason)
+
+    with settled():
+        end([attempt], partial(classify, error=raised), raised)
+
+    assert heard == expected
+
+
+def test_an_unstarted_job_sends_no_signal_and_uses_no_free_retry(heard):
+    end([attempt := new_attempt()])
+
+    assert (heard, attempt.outcome.outages) == ([], None)
+
+
+@pytest.mark.parametrize(("max_attempts", "has_started"), [(1, False), (2, True)])
+def test_a_timeout_before_the_start_spares_only_a_run_once_job(heard, max_attempts, has_started):
+    attempt = started(max_attempts=max_attempts)
+    attempt.phase = Phase.CLAIMED
+
+    decide(attempt, classify(attempt, JobTimeout()))
+    send_signals([attempt])
+
+    assert attempt.outcome.has_started is has_started
+    assert heard[0] == ("finished", "timeout", True)
+
+
+def test_a_cancellation_after_an_atomic_commit_does_not_change_the_signal(heard):
+    attempt = started()
+    attempt.definition = JobDefinition(name="tests.job", function=plain, atomic=True)
+    tell_to_stop(attempt.context, StopReason.CANCELLED)
+
+    decide(attempt, success(attempt, None))
+    send_signals([attempt])
+
+    assert heard == [("finished", "completed", False)]
+
+
+@pytest.mark.parametrize(("pool", "outcome"), [("async", "cancelled"), ("threads", "failed")])
+def test_only_the_event_loop_cancels_the_task_of_a_cancelled_job(pool, outcome):
+    attempt = started(pool=pool)
+    tell_to_stop(attempt.context, StopReason.CANCELLED)
+
+    assert classify(attempt, CancelledError()).outcome == outcome
+
+
+@pytest.mark.parametrize("kind", [Retry, Snooze])
+@pytest.mark.parametrize(
+    ("delay", "expected"), [(timedelta.min, timedelta(0)), (timedelta.max, LONGEST_DURATION)]
+)
+def test_a_delay_that_was_changed_after_its_validation_is_clamped(kind, delay, expected):
+    error = kind(delay=1)
+    error.delay = delay
+
+    assert classify(started(), error).delay == expected
+
+
+def test_a_backoff_function_gets_the_attempt_and_not_the_claims():
+    attempt = started(attempt=2, claims=5)
+    attempt.definition = JobDefinition(
+        name="tests.job", function=plain, backoff=lambda number, error: timedelta(minutes=number)
+    )
+
+    assert classify(attempt, OSError()).delay == timedelta(minutes=2)
+
+
+def test_a_crash_keeps_its_stack():
+    ending = process_died(started(), ProcessDied("", exit_code=-11), "in resize", is_first=True)
+
+    assert ending.traceback == "in resize"
+
+
+def test_a_lost_lease_is_handled_once():
+    attempt, cleaned, sent = started(), [], []
+    attempt.end_leftovers = cleaned.append
+
+    def note(job_id, **named):
+        sent.append(job_id)
+
+    signals.lease_lost.connect(note)
+    try:
+        with settled():
+            cancel_lost(attempt, StopReason.LEASE_LOST)
+            cancel_lost(attempt, StopReason.LEASE_LOST)
+    finally:
+        signals.lease_lost.disconnect(note)
+
+    assert (cleaned, sent) == ([attempt.context], [attempt.job.id])
+
+
+def test_the_duration_and_start_that_a_child_process_reports_are_kept():
+    attempt = started(pool="processes", max_attempts=1)
+    attempt.seconds = 1.5
+
+    decide(attempt, replace(released(attempt), has_started=False))
+
+    assert (attempt.seconds, attempt.outcome.has_started) == (1.5, False)
+
+
+def test_errors_from_outside_of_the_handler_are_grouped_by_job():
+    one, other = started(), started()
+    other.definition = JobDefinition(name="tests.other", function=plain)
+
+    assert classify(one, JobTimeout()).fingerprint != classify(other, JobTimeout()).fingerprint
+
+
+@pytest.mark.parametrize("is_outage", [False, True])
+def test_a_refused_event_counts_for_a_breaker_only_in_an_outage(is_outage):
+    error = EventRefused("Refused.")
+    error.is_outage = is_outage
+
+    assert classify(started(), error).is_refusal is not is_outage

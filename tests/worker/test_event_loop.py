@@ -20,6 +20,7 @@ from django.utils import timezone, translation
 from django_pgjobs import Cancel, JobContext, Retry, signals
 from django_pgjobs.definitions.arguments.payloads import encode_unkept
 from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
+from django_pgjobs.definitions.attempts.timeouts import Overtime
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
@@ -31,6 +32,7 @@ from django_pgjobs.worker.run.execution import AsyncExecution
 from tests.fix_workers import wait_until
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 from tests.worker.running import success_of
+from tests.worker.test_timers import settled
 
 #: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
@@ -39,7 +41,7 @@ PATIENCE = 60.0
 class Loop:
     """A loop pool that records the outcomes of its attempts."""
 
-    def __init__(self, size=100, *, threads=2, grace=PATIENCE, patience=PATIENCE):
+    def __init__(self, size=100, *, threads=2, grace=PATIENCE, patience=PATIENCE, **options):
         self.registry = Registry()
         self.stopping = threading.Event()
         self.overdue = SimpleQueue()
@@ -56,6 +58,7 @@ class Loop:
             on_overdue=self.overdue.put,
             on_stuck=self.stuck.put,
             on_stuck_threads=self.has_stuck_threads.set,
+            **options,
         )
         self.pool.start()
 
@@ -125,6 +128,11 @@ def make_loop():
 @pytest.fixture
 def loop(make_loop):
     return make_loop()
+
+
+@pytest.fixture
+def frequent_checks(monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 0.01)
 
 
 class Crowd:
@@ -355,7 +363,7 @@ def test_an_attempt_interrupted_before_it_starts_has_an_outcome(make_loop):
     assert loop.outcomes(1)[0].outcome == Outcome.CANCELLED
 
 
-@pytest.mark.slow
+@pytest.mark.usefixtures("frequent_checks")
 def test_a_task_cancelled_before_it_starts_is_requeued(make_loop):
     loop = make_loop(size=1)
     loop.run(crowd_of(1))
@@ -515,6 +523,44 @@ def test_a_loop_that_is_blocked_for_too_long_is_reported_as_stuck(make_loop):
 
     assert loop.stuck.get(timeout=PATIENCE) is attempt
     gate.set()
+
+
+class TestWatchdog:
+    @pytest.fixture
+    def block(self, make_loop, monkeypatch):
+        """Return a function that blocks a loop for three checks, and returns it with its job."""
+        monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 3600)
+        started, gate = threading.Event(), threading.Event()
+
+        def block(*, hours=0, **options):
+            async def handler(context):
+                context._deadline -= hours * 3600
+                started.set()
+                gate.wait(PATIENCE)
+
+            loop = make_loop(**options)
+            (attempt,) = loop.submit(handler, timeout="1 h")
+            assert started.wait(PATIENCE)
+            with settled():
+                for _ in range(3):
+                    loop.pool._watch.check()
+            return loop, attempt
+
+        yield block
+        gate.set()
+
+    @pytest.mark.parametrize(("hours", "is_overdue"), [(1.5, False), (2.5, True)])
+    def test_a_handler_is_overdue_after_the_grace_period(self, block, hours, is_overdue):
+        loop, _ = block(hours=hours, grace=3600)
+
+        assert loop.overdue.empty() is not is_overdue
+        assert loop.stuck.empty()
+
+    def test_a_stuck_loop_is_reported_once(self, block):
+        loop, attempt = block(patience=0)
+
+        assert loop.stuck.get_nowait() is attempt
+        assert loop.stuck.empty()
 
 
 @pytest.fixture
@@ -725,3 +771,34 @@ def others(connection):
             AND query LIKE '%auth_group%'
     """
     return connection.execute(query).fetchone()[0]
+
+
+def test_progress_postpones_the_timeout(loop):
+    async def handler():
+        # The loop runs its timers in order, however late it is.
+        await asyncio.sleep(0.005)
+
+    attempt = loop.attempt(handler, timeout=timedelta(milliseconds=1))
+    attempt.context._overtime = Overtime(0)
+    attempt.context._overtime.seconds = 3600
+
+    loop.pool.submit([attempt])
+
+    assert loop.outcomes(1)[0].outcome == Outcome.COMPLETED
+
+
+def test_a_paused_pool_resumes_by_itself(make_loop):
+    answers = [True, False, False, False]
+    loop = make_loop(may_start=lambda timeout: not answers or answers.pop())
+
+    async def handler():
+        return len(answers)
+
+    assert loop.run(handler)[0].result == "0"
+
+
+def test_jobs_take_turns_among_the_threads_for_sync_calls(loop):
+    async def handler():
+        return await sync_to_async(threading.get_ident)()
+
+    assert len({one.result for one in loop.run(handler, 4)}) == 2

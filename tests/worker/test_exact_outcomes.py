@@ -16,8 +16,10 @@ from django_pgjobs import JobContext, enqueue_batch, exceptions, get_job, signal
 from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_url
+from django_pgjobs.worker.run.outcomes.system_exit import is_success
 from tests.app.jobs import noop
 from tests.fix_workers import PATIENCE
+from tests.worker.test_attempts import new_attempt
 from tests.worker.test_event_loop import make_loop  # noqa: F401
 
 
@@ -62,6 +64,10 @@ class TestExit:
 
         assert run(declare(write_and_exit)).status == "failed"
 
+    @pytest.mark.parametrize("name", ["django_pgjobs.mail.test", "django_pgjobs.outbox.test"])
+    def test_it_does_not_prove_a_delivery(self, name):
+        assert not is_success([new_attempt(job_name=name)], SystemExit(0))
+
     def test_an_atomic_job_commits(self, declare):
         assert run(declare(atomic=True)(write_and_exit)).status == "completed"
         assert Group.objects.exists()
@@ -73,6 +79,15 @@ class TestExit:
 
         assert (job.status, Group.objects.count()) == ("dead", 0)
         assert "rolled back" in job.error
+
+    def test_a_rollback_to_a_savepoint_is_no_success(self, declare):
+        @declare(atomic=True)
+        def command():
+            Group.objects.create(name="outer")
+            with transaction.atomic():
+                write_and_exit()
+
+        assert (run(command).status, Group.objects.count()) == ("dead", 0)
 
     def test_the_exit_of_a_force_stop_commits_nothing(self, declare):
         @declare(atomic=True)

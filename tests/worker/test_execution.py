@@ -262,6 +262,7 @@ def test_a_job_with_mismatched_arguments_is_requeued_for_newer_code(run, caplog)
     ending = run(handler, '{"user_id":1}')
 
     assert (ending.outcome, ending.delay) == (Outcome.RELEASED, timedelta(seconds=15))
+    assert ending.has_started is False
     assert re.search(r"tests\.job\(order_id\).*'user_id'", ending.error_message)
     assert f"{ending.error_message} " in caplog.text
 

@@ -94,7 +94,8 @@ def test_a_transaction_does_not_continue_on_a_new_connection(run, aside, cut):
 
 
 def test_the_loss_of_a_session_lock_is_not_hidden(run, cut):
-    cut(run(lambda: query("SELECT pg_backend_pid(), pg_advisory_lock(1)")).result)
+    run(lambda: query("SELECT pg_advisory_lock(1)"))
+    cut(run(session).result)
 
     assert [type(run(session)) for _ in range(2)] == [Ending, Success]
 

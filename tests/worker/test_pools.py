@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from queue import SimpleQueue
 from types import SimpleNamespace
 
 import pytest
@@ -111,6 +112,7 @@ def test_an_abandoned_thread_is_replaced(pool, attempts, gates):
     gates[2].set()
     assert attempts[1].ended.wait(PATIENCE)
     assert not attempts[0].ended.is_set()
+    assert pool.abandon(attempts[0]) is None
     assert pool.stuck == 1
 
 
@@ -199,3 +201,16 @@ class Recorder:
 
     def interrupt(self, attempt):
         self.interrupted.append(attempt)
+
+
+def test_a_paused_pool_starts_no_attempt():
+    answers, left = [True, False, False], SimpleQueue()
+    pool = ThreadPool(
+        1, lambda attempt: left.put(len(answers)), lambda timeout: not answers or answers.pop()
+    )
+    pool.submit([attempt_in("threads")])
+
+    pool.start()
+    pool.stop()
+
+    assert left.get(timeout=PATIENCE) == 0

@@ -41,7 +41,7 @@ def test_a_thread_without_progress_beyond_the_limit_has_stalled(detector, progre
 
     assert seen == [False] * (LIMIT + 1) + [True]
     progress[0] += 1
-    assert not detector.has_stalled()
+    assert [detector.has_stalled() for _ in seen] == seen
 
 
 def test_the_stack_of_a_thread_shows_where_it_is():

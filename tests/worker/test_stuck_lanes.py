@@ -17,7 +17,6 @@ from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import lanes
-from django_pgjobs.worker.pools.lanes import MAX_ABANDONED
 from django_pgjobs.worker.run.outcomes import end_attempt
 from tests.fix_workers import wait_until
 from tests.worker.test_event_loop import PATIENCE, Loop
@@ -56,6 +55,7 @@ def calls():
 @pytest.fixture
 def loop(calls, monkeypatch):
     monkeypatch.setattr(lanes, "_STUCK_AFTER", 0)
+    monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 0.01)
     # Receivers that other tests' imports have connected would wait for the lane too.
     for signal in vars(signals).values():
         if isinstance(signal, Signal):
@@ -90,13 +90,12 @@ def test_later_jobs_get_a_new_thread(loop, calls, end, caplog):
     end(loop, attempt)
 
     assert [type(one) for one in loop.run(healthy, 3)] == [Success] * 3
-    assert "in hang\n" in caplog.text
+    wait_until(lambda: "in hang\n" in caplog.text, "its stack is logged")
     assert loop.pool.is_busy
     calls.released.set()
     wait_until(lambda: not thread.is_alive(), "the abandoned thread exits")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["timeout", "cancellation"])
 def test_a_handler_can_clean_up_while_its_call_hangs(loop, calls, reason):
     async def handler():
@@ -134,8 +133,14 @@ def test_calls_that_were_already_waiting_move_to_the_new_thread(loop, calls):
     assert isinstance(loop.outcomes(1)[0], Success)
 
 
-def test_a_slow_call_of_a_running_job_keeps_its_thread(loop, calls):
-    _, thread = calls.submit(loop)
+@pytest.mark.parametrize("is_recent", [False, True])
+def test_a_call_keeps_its_thread_if_it_is_recent_or_its_job_runs(
+    loop, calls, monkeypatch, is_recent
+):
+    attempt, thread = calls.submit(loop)
+    if is_recent:
+        monkeypatch.setattr(lanes, "_STUCK_AFTER", 3600)
+        abandon(loop, attempt)
     has_started = threading.Event()
     threads = []
 
@@ -190,9 +195,9 @@ def test_an_abandoned_thread_closes_its_connection(loop, calls):
     assert opened[0].closed
 
 
-@pytest.mark.slow
-def test_too_many_abandoned_threads_stop_the_worker(loop, calls):
-    for _ in range(MAX_ABANDONED + 1):
+def test_too_many_abandoned_threads_stop_the_worker(loop, calls, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.pools.loop.MAX_ABANDONED", 1)
+    for _ in range(2):
         assert not loop.has_stuck_threads.is_set()
         cancel(loop, calls.submit(loop)[0])
         loop.run(healthy)

@@ -14,6 +14,8 @@ from tests.fix_workers import run_without_threads, wait_until
 
 #: Reads its lifeline to the end; exits with the code that is given to it.
 OBEYS = "cat /dev/fd/{lifeline} >/dev/null; exit {code}"
+#: Dies of a signal while it drains.
+IS_KILLED = "cat /dev/fd/{lifeline} >/dev/null; kill -9 $$"
 #: Notices nothing.
 HANGS = "exec sleep 600"
 
@@ -64,8 +66,9 @@ def test_when_all_workers_have_drained_the_exit_code_is_zero(supervise):
     assert [popen.wait(60) for popen in started] == [0, 0]
 
 
-def test_the_exit_code_shows_that_a_worker_did_not_drain(supervise):
-    supervisor, started, result = supervise(OBEYS, OBEYS, codes=(0, 3))
+@pytest.mark.parametrize("program", [OBEYS, IS_KILLED], ids=["exit", "signal"])
+def test_the_exit_code_shows_that_a_worker_did_not_drain(supervise, program):
+    supervisor, started, result = supervise(OBEYS, program, codes=(0, 3))
     wait_until(lambda: len(started) == 2, "both workers run")
 
     supervisor.stop(signal.SIGTERM)
@@ -105,3 +108,23 @@ def test_only_the_worker_that_died_is_restarted(supervise):
     # What was repaired while it ran does not count.
     assert result.result(60) == 0
     assert [popen.wait(60) for popen in started] == [-signal.SIGKILL, 0, 0]
+
+
+@pytest.mark.parametrize(
+    ("program", "healthy_after", "expected"),
+    [("true", 3600, [1, 2, 3]), ("true", 0, [0, 0, 0]), ("no-such-program", 0, [1, 2, 3])],
+)
+def test_the_backoff_counts_failures_in_a_row(monkeypatch, program, healthy_after, expected):
+    def start(number, lifeline):
+        counts.append(supervisor._failures.get(number))
+        if len(counts) == 4:
+            supervisor.stop(signal.SIGTERM)
+        return subprocess.Popen([program])
+
+    monkeypatch.setattr("django_pgjobs.worker.supervisor.HEALTHY_AFTER", healthy_after)
+    monkeypatch.setattr("django_pgjobs.worker.outages.LONGEST_RESTART_PAUSE", 0)
+    supervisor, counts = Supervisor(1, start=start, stop_timeout=PATIENCE), []
+
+    supervisor.run()
+
+    assert counts[1:] == expected

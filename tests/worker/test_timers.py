@@ -3,17 +3,44 @@
 from __future__ import annotations
 
 import threading
+from concurrent.futures import wait
+from contextlib import contextmanager
+from datetime import timedelta
 from queue import SimpleQueue
 from time import monotonic
 
 import pytest
 
-from django_pgjobs.worker.run.stopping.deadlines import Alarm, SlotTimer
-from tests.fix_workers import PATIENCE
+from django_pgjobs.definitions.attempts.timeouts import Overtime
+from django_pgjobs.worker.run.stopping.deadlines import Alarm, DeadlineWatch, SlotTimer
+from django_pgjobs.worker.watchdog import running_aside
+from tests.fix_workers import PATIENCE, wait_until
 from tests.worker import test_deadlines
 from tests.worker.test_execution import attempt_of
 
 watch = test_deadlines.watch
+
+
+@contextmanager
+def settled():
+    """Wait for the calls that the block passes to ``run_aside``."""
+    before = running_aside.copy()
+    yield
+    wait(running_aside.copy() - before, PATIENCE)
+
+
+class ManualWatch(DeadlineWatch):
+    """A watch without a thread, whose alarms ring only when the test says so."""
+
+    def add(self, at, deadline):
+        self._pending[deadline] = at
+
+    def ring(self, *, within):
+        for deadline, at in self._pending.copy().items():
+            if at <= monotonic() + within.total_seconds():
+                self._pending.pop(deadline, None)
+                with settled():
+                    deadline.expire()
 
 
 def catch_up(watch):
@@ -61,3 +88,39 @@ def test_a_timer_that_has_fired_serves_no_other_attempt(watch):
     catch_up(watch)
 
     assert not timer.stop()
+
+
+def test_progress_postpones_the_timeout(watch):
+    timer, attempt = SlotTimer(watch, 3600, print), attempt_of()
+    attempt.context._overtime = Overtime(0)
+    attempt.context._overtime.seconds = 3600
+
+    timer.start(attempt, 0)
+    catch_up(watch)
+
+    assert timer.stop()
+
+
+@pytest.mark.parametrize(
+    ("minutes", "has_returned", "is_overdue"),
+    [(45, False, False), (75, False, True), (75, True, False)],
+)
+def test_an_attempt_is_overdue_if_it_outlasts_the_grace_period(minutes, has_returned, is_overdue):
+    watch, overdue = ManualWatch(), []
+    timer = SlotTimer(watch, 3600, overdue.append)
+    timer.start(attempt_of(), 0)
+    watch.ring(within=timedelta(0))
+    if has_returned:
+        timer.stop()
+
+    watch.ring(within=timedelta(minutes=minutes))
+
+    assert bool(overdue) is is_overdue
+
+
+def test_a_hung_timer_thread_is_detected(watch):
+    detector, gate = watch.stall_detector(timedelta(0)), hold(watch)
+    try:
+        wait_until(detector.has_stalled, "the hang is detected")
+    finally:
+        gate.set()

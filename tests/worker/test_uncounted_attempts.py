@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
@@ -10,12 +11,14 @@ from django.db import OperationalError, connection, connections, transaction
 
 from django_pgjobs import JobContext, Snooze
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.exceptions import JobInterrupted, JobTimeout
 from django_pgjobs.models import ActiveJob, JobAttempt
-from django_pgjobs.worker.attempts import AttemptsInFlight
+from django_pgjobs.worker.attempts import AttemptsInFlight, Phase
 from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.run.outcomes.failures import classify
 from tests.worker.running import run_attempt
 from tests.worker.test_connection_health import query
+from tests.worker.test_endings import started
 from tests.worker.test_finisher import claim, write
 
 
@@ -104,6 +107,23 @@ def test_progress_does_not_restore_the_excuses(connect, declare, background, exc
     assert ending.outcome == outcome
 
 
+@pytest.mark.parametrize(("excused", "seconds"), [(0, 1), (4, 5), (50, 30)])
+def test_the_delay_grows_with_each_excuse_up_to_a_limit(excused, seconds):
+    attempt = started(meta=json.dumps({"outages": {"unstarted": excused}}))
+    attempt.phase = Phase.CLAIMED
+
+    ending = classify(attempt, JobInterrupted("Not started."))
+
+    assert (ending.delay, ending.fingerprint) == (timedelta(seconds=seconds), None)
+    assert json.loads(ending.outages) == {"unstarted": excused + 1}
+
+
+def test_an_outage_is_recognized_behind_another_error(connect, declare, background):
+    declare(wrap_the_error).enqueue()
+
+    assert background(run_attempt, claim(connect()), registry).result().outcome == "released"
+
+
 def test_a_refused_connection_has_excuses_of_its_own(connect, declare, background):
     @declare
     def handler():
@@ -131,6 +151,14 @@ def test_a_timeout_that_breaks_the_connection_counts(run):
             lose_connection()
 
     assert run(handler) == ["failed"] * 2
+
+
+def test_a_connection_that_a_force_stop_breaks_counts(connect, declare, background):
+    declare(lose_connection).enqueue()
+    attempt = claim(connect())
+    attempt.context._is_cut_short = True
+
+    assert background(run_attempt, attempt, registry).result().outcome == "failed"
 
 
 def test_a_checkpoint_is_saved_on_a_new_connection(run):
