@@ -1,0 +1,108 @@
+"""The jobs of test_process_runner.py. Importing them registers nothing."""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+import subprocess
+import sys
+import threading
+
+from django.apps import AppConfig
+
+from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.worker.pools import child
+from django_pgjobs.worker.run.stopping.leftovers import end_leftovers
+
+#: What all jobs can reach.
+SHARED = []
+
+
+def announce(get_result):
+    def middleware(context):
+        logging.getLogger(__name__).warning("The middleware has run.")
+        return get_result(context)
+
+    return middleware
+
+
+def get_pid():
+    return os.getpid()
+
+
+def command():
+    return os.getpid()
+
+
+command.pgjobs_command = "check"
+
+
+def count_jobs(jobs):
+    return len(jobs)
+
+
+def hang(context, obeys=False):
+    context.progress(0, 5, "Waiting")
+    while not (obeys and context.is_cancelled):
+        if context.is_stopping:
+            context.progress(1)
+        threading.Event().wait(0.005)
+
+
+def write(context):
+    context.write("first")
+    is_stored = context._output.flush()
+    context.write("last")
+    return is_stored
+
+
+def raise_signal(number):
+    signal.raise_signal(number)
+
+
+def set_alarm():
+    return signal.alarm(3600)
+
+
+def exhaust():
+    raise MemoryError
+
+
+def fork(code):
+    if pid := os.fork():
+        return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+    return None if code is None else sys.exit(code)
+
+
+def leave_programs(context):
+    own, shared = (subprocess.Popen(["cat"], stdin=subprocess.PIPE) for _ in range(2))
+    SHARED.append(shared.stdin)
+    end_leftovers(context)
+    with own, shared:
+        SHARED.clear()
+    return [own.returncode, shared.returncode]
+
+
+def leave_thread(context, is_cancelled):
+    threading.Thread(target=threading.Event().wait, daemon=True).start()
+    if is_cancelled:
+        mark_cancelled(context)
+
+
+def register(jobs):
+    plain = get_pid, command, write, raise_signal, set_alarm, exhaust, fork
+    for function in (*plain, leave_programs, leave_thread):
+        jobs.add(JobDefinition(name=function.__name__, function=function))
+    jobs.add(JobDefinition(name="hang", function=hang, timeout="2 h", progress_timeout="1 h"))
+    jobs.add(JobDefinition(name="count_jobs", function=count_jobs, chunk=2))
+
+
+class ChildJobs(AppConfig):
+    name = "tests.worker"
+
+    def ready(self):
+        child._REPORT_EVERY = 0.005
+        register(registry)

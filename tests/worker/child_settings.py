@@ -1,0 +1,14 @@
+"""Settings of a child process that loads as little as it can."""
+
+from __future__ import annotations
+
+from tests.suite_settings import base_settings
+
+INSTALLED_APPS = ["tests.worker.child_jobs.ChildJobs"]
+USE_I18N = False
+PGJOBS = base_settings() | {
+    "DEFAULT_TIMEOUT": 3600,
+    "PROGRESS_EXTENDS_TIMEOUT": True,
+    "KEEP_LOGS": "all",
+    "MIDDLEWARE": ["tests.worker.child_jobs.announce"],
+}

@@ -1,0 +1,147 @@
+"""Why a worker stops, which is also its exit code."""
+
+from __future__ import annotations
+
+import threading
+from datetime import timedelta
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from django_pgjobs.conf import get_settings
+from django_pgjobs.models import CompletedJob
+from django_pgjobs.worker.options import WorkerOptions
+from django_pgjobs.worker.watchdog import VitalThread
+from django_pgjobs.worker.worker import StopReason, Worker
+from tests import factories
+from tests.fix_workers import PATIENCE, wait_until
+from tests.worker.test_attempts import new_attempt
+from tests.worker.test_pool_routing import registry_of
+from tests.worker.test_watchdog import die
+
+
+@pytest.fixture
+def start(tables, settings, monkeypatch, background):
+    """Return a function that starts a worker for one job. It returns that, and its result."""
+    settings.PGJOBS = {"POLL_INTERVAL": 0.05}
+    for module in ("worker", "watchdog"):
+        monkeypatch.setattr(f"django_pgjobs.worker.{module}.CHECK_EVERY", 0.01)
+    workers = []
+
+    def start(handler, *, until_empty=False):
+        factories.pending_job(job_name=handler.__name__, max_attempts=1)
+        options = WorkerOptions(
+            queues={"default": 1},
+            is_strict=False,
+            concurrency=1,
+            async_concurrency=1,
+            until_empty=until_empty,
+            settings=get_settings(),
+        )
+        workers.append(worker := Worker(options, registry_of(handler)))
+        return worker, background(worker.run)
+
+    yield start
+    for worker in workers:
+        worker.stop()
+
+
+@pytest.fixture
+def busy(start):
+    """Return a worker whose only thread runs a job until ``released`` is set."""
+    started, released = threading.Event(), threading.Event()
+
+    def pay(context):
+        started.set()
+        released.wait(PATIENCE)
+        return context.is_stopping
+
+    worker, reason = start(pay)
+    assert started.wait(PATIENCE)
+    yield SimpleNamespace(worker=worker, feed=worker._feeds[0], reason=reason, released=released)
+    released.set()
+
+
+def exhaust():
+    raise MemoryError
+
+
+async def aexhaust():
+    raise MemoryError
+
+
+def kill_vital_thread():
+    (thread := VitalThread(die, name="pgjobs-test")).start()
+    thread.join()
+
+
+@pytest.mark.parametrize(
+    ("handler", "expected"),
+    [
+        (die, StopReason.JOBS_DIED),
+        (exhaust, StopReason.EXHAUSTED),
+        (aexhaust, StopReason.EXHAUSTED),
+        (kill_vital_thread, StopReason.FAILED),
+    ],
+)
+def test_a_worker_that_runs_until_empty_reports_what_went_wrong(start, handler, expected):
+    worker, reason = start(handler, until_empty=True)
+
+    assert reason.result(PATIENCE) is expected
+    # Only a requested stop excuses the jobs of a worker that is then killed.
+    assert worker._is_told_to_stop() is (handler is die)
+
+
+def test_a_dead_job_does_not_change_the_exit_code_of_an_ordinary_worker(start):
+    worker, reason = start(die)
+    wait_until(CompletedJob.objects.exists, "the job dies")
+
+    worker.stop()
+
+    assert reason.result(PATIENCE) is StopReason.ASKED
+
+
+def test_an_isolated_worker_stops_and_records_what_it_can(busy):
+    busy.worker._stop_as_isolated()
+    assert busy.worker.has_unfinished_handlers
+    busy.released.set()
+
+    assert busy.reason.result(PATIENCE) is StopReason.ISOLATED
+    assert CompletedJob.objects.get().status == "completed"
+
+
+def test_an_operator_can_resume_a_drained_worker_unless_it_has_to_restart(busy):
+    worker = busy.worker
+    # This keeps the heartbeat from reporting meanwhile.
+    with worker._turns.changed:
+        for is_drained in (True, False):
+            worker._set_draining(busy.feed, is_drained)
+            assert worker._capacity.is_draining is is_drained
+
+    worker._plan_restart()
+    worker._set_draining(busy.feed, is_drained=False)
+
+    assert worker._capacity.is_draining
+
+
+def test_a_restart_requeues_prefetched_jobs_and_waits_for_the_running_ones(busy, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.worker.MAX_PREFETCH_WAIT", 0)
+    busy.worker._plan_restart()
+    assert not any(one.may_start for one in busy.feed.in_flight.all())
+    # Two rounds of checks, between which the worker decides whether to stop.
+    for _ in range(2):
+        busy.worker._submit([prefetched := new_attempt()])
+        assert wait_until(partial(getattr, prefetched, "outcome"), "it ends").delay == timedelta(0)
+    busy.released.set()
+
+    assert busy.reason.result(PATIENCE) is StopReason.STUCK
+    assert CompletedJob.objects.get().result is False
+
+
+def test_a_restart_does_not_wait_forever(busy, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.worker._RESTART_WITHIN", 0)
+
+    busy.worker._plan_restart()
+
+    wait_until(lambda: busy.worker.is_stopping, "the worker stops", patience=PATIENCE / 2)
