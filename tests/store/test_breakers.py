@@ -112,3 +112,49 @@ def test_only_closed_keys_without_recent_failures_are_pruned():
     breakers.prune_breakers(connection, kept=HOUR, retention=None, limit=10)
 
     assert select("name", "breakers") == ["bank", "failing", "open"]
+
+
+def test_a_half_open_key_lets_only_its_probes_through():
+    breaker("bank/a", "half_open", keyed_by="bank", job_names=[])
+    probe, other = jobs = [running_job(is_probe=True).id, running_job().id]
+
+    found = breakers.check_breakers(
+        connection, dict.fromkeys(jobs, "bank/a"), dict.fromkeys(jobs, "bank")
+    )
+
+    assert {job.id: job.is_held for job in found} == {probe: False, other: True}
+
+
+def test_a_failed_probe_keeps_the_start_of_the_outage():
+    breaker("bank", "half_open")
+    change = breakers.BreakerChange(
+        name="bank", from_states=["half_open"], state="open", reason=""
+    )
+
+    breakers.change_breaker(connection, change)
+
+    assert select("state, opened_at", "breakers") == [("open", PAST)]
+
+
+def test_an_open_key_outlasts_the_retention_but_a_successful_one_does_not():
+    breaker("bank")
+    for state in ("open", "half_open", "closed"):
+        breaker(state, state, keyed_by="bank", job_names=[], changed_at=PAST)
+    success = breakers.Outcomes("breaker closed", 1, 0)
+    breakers.count_outcomes(connection, [success], periods=[HOUR], worker_id=WORKER)
+
+    breakers.prune_breakers(connection, kept=HOUR, retention=HOUR, limit=10)
+
+    assert select("name", "breakers") == ["bank", "open"]
+
+
+def test_failures_from_before_the_period_or_a_manual_close_are_not_counted():
+    breaker("bank", changed_by="anna", changed_at=FUTURE)
+    rows.add_count("breaker bank", counted_at=PAST)
+    counts = [breakers.Outcomes("breaker bank", 1, 2)]
+
+    totals = breakers.count_outcomes(
+        connection, counts, periods=[HOUR], ages=[HOUR], worker_id=WORKER
+    )
+
+    assert totals == [breakers.Outcomes("breaker bank", 1, 0)]

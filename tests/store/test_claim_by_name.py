@@ -71,3 +71,12 @@ def test_of_several_names_the_job_that_was_enqueued_first_is_claimed():
     found = bypass.claim_jobs_by_name(connection, picks=[bypass.Pick(0, ["a", "b"], 1)], **CLAIM)
 
     assert ids(found) == [jobs[0].id]
+
+
+@pytest.mark.parametrize("take", [chunk, by_name])
+def test_a_claim_stays_under_the_cap_of_its_tenant(take):
+    factories.TenantConfigFactory(tenant_id=1, max_concurrent_jobs=2)
+    running_job(tenant_id=1)
+    first, _ = factories.pending_jobs(2, tenant_id=1)
+
+    assert take(10) == [first.id]

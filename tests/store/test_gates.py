@@ -11,9 +11,12 @@ import pytest
 from psycopg import errors
 from psycopg.pq import TransactionStatus
 
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, Limit
+from django_pgjobs.schema.gate_names import PAUSE
 from django_pgjobs.store.gates import admission as gates
+from django_pgjobs.store.gates import unblocking
 from django_pgjobs.store.gates.admission import Entry, Refusal
+from django_pgjobs.store.gates.batches import prune_batches
 from tests import factories
 from tests.sql.statements import BY_NAME
 from tests.store import rows
@@ -177,3 +180,64 @@ def test_a_reservation_comes_first_but_only_at_its_own_limit(connection):
     refused = gates.admit_by_limits(connection, [entry(other), entry(reserving)])
 
     assert rows.ids(refused) == [other.id]
+
+
+def test_a_job_that_costs_more_than_its_limit_uses_only_one_period(connection):
+    factories.LimitFactory(at_a_time=None, per_period=3)
+    job = factories.running_job()
+
+    assert not gates.admit_by_limits(connection, [Entry(job.id, job.fence_token, BANK, 9)])
+    assert rows.select("cost", "limit_uses") == [3]
+
+
+def test_a_job_is_unblocked_although_its_limit_was_lowered_below_its_cost(connection):
+    factories.LimitFactory()
+    job = rows.blocked_job(BANK, held_cost=9)
+
+    unblocking.unblock_limits(connection, {BANK: 0})
+
+    assert rows.pending_ids() == [job.id]
+
+
+def test_a_resumed_workflow_uses_none_of_the_rate(connection):
+    factories.LimitFactory(at_a_time=None, per_period=3)
+    jobs = [factories.running_job(meta={"prepaid": True}), factories.running_job()]
+
+    assert not gates.admit_by_limits(connection, [entry(job) for job in jobs])
+    assert rows.select("cost", "limit_uses") == [1]
+
+
+def test_a_probe_stays_one_behind_a_limit_but_not_behind_a_pause(connection):
+    for gate in (BANK, f"{PAUSE}tests.noop"):
+        job = factories.running_job(is_probe=True)
+        gates.block_jobs(
+            connection, [Refusal(job.id, gate)], [job.fence_token], worker_id=factories.WORKER
+        )
+
+    assert rows.select("held_by", "jobs_active", "is_probe") == [BANK]
+
+
+def test_a_job_that_leaves_a_stalled_line_gets_no_right_to_go_first(connection):
+    rows.blocked_job(BANK, held_cost=1)
+
+    unblocking.unblock_stalled(connection, {BANK: 0}, limit=10)
+
+    assert rows.select("status, held_cost", "jobs_active") == [("pending", None)]
+
+
+def test_an_override_of_a_rate_changes_the_value_that_maintenance_watches(connection):
+    factories.LimitFactory(per_period=1)
+    before = unblocking.list_limit_values(connection)
+
+    Limit.objects.update(per_period_override=5)
+
+    assert unblocking.list_limit_values(connection) != before
+
+
+def test_an_old_batch_is_kept_while_it_has_an_unfinished_job(connection):
+    unfinished, _ = factories.JobBatchFactory.create_batch(2, created_at=rows.PAST)
+    factories.pending_job(batch_id=unfinished.id)
+
+    prune_batches(connection, retention=rows.HOUR, limit=10)
+
+    assert rows.select("id", "job_batches") == [unfinished.id]

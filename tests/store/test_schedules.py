@@ -357,3 +357,11 @@ def test_names_are_unique_for_each_tenant():
         factories.CronScheduleFactory(name="report", tenant_id=2)
 
     assert CronSchedule.objects.count() == 2
+
+
+def test_a_schedules_priority_of_zero_overrides_that_of_its_job():
+    schedule = factories.CronScheduleFactory(priority=0)
+
+    fire_slots(connection, [firing(schedule, None, priority=5)])
+
+    assert ActiveJob.objects.get().priority == 0

@@ -86,3 +86,61 @@ def test_schedules_that_fire_at_the_same_time_keep_their_own_options():
     schedules.fire_slots(connection, firings)
 
     assert select("job_name, queue_name", "jobs_active") == [("a", "a"), ("b", "b")]
+
+
+def test_a_leader_extends_its_own_term():
+    rows.insert("maintenance_leader", name="a", leader_id="leader", expires_at=PAST)
+
+    upkeep.take_leadership(connection, name="a", leader_id="leader", term=HOUR)
+
+    assert select("name", "maintenance_leader", "expires_at >= now() + '1 hour'") == ["a"]
+
+
+def test_a_suspect_that_is_killed_during_a_shutdown_is_no_poison_pill():
+    worker = factories.JobWorkerFactory(is_stopping=True).worker_id
+    running_job(worker=worker, lease_expired_by=HOUR, losses=3)
+
+    assert [attempt.status for attempt in calls.reap(connection)] == ["failed"]
+
+
+def test_a_lost_probe_must_wait_for_its_breaker_again():
+    running_job(lease_expired_by=HOUR, is_probe=True)
+
+    calls.reap(connection)
+
+    assert not ActiveJob.objects.get().is_probe
+
+
+def test_the_lost_attempt_of_a_superseded_job_is_not_counted():
+    running_job(lease_expired_by=HOUR, meta={"former_key": "k"})
+
+    calls.reap(connection)
+
+    assert select("status, attempt", "jobs_active") == [("blocked", 0)]
+
+
+def test_a_lost_job_keeps_the_reason_for_its_cancellation():
+    running_job(lease_expired_by=HOUR, cancel_requested=True, cancel_reason="Obsolete.")
+
+    calls.reap(connection)
+
+    assert select("error_class, error_message", "jobs_completed") == [(None, "Obsolete.")]
+
+
+def test_a_run_of_the_reaper_keeps_the_findings_of_the_inspector():
+    rows.insert("database_state", id=1, read_at=PAST, facts='{"has_tenants": true}')
+
+    upkeep.record_reaper_run(connection, at=PAST)
+
+    assert select("facts ->> 'has_tenants'", "database_state") == ["true"]
+
+
+def test_only_a_stopping_worker_stays_listed_until_its_jobs_are_recovered():
+    stopping, crashed = (
+        factories.JobWorkerFactory(heartbeat_at=PAST, is_stopping=one).worker_id
+        for one in (True, False)
+    )
+    for worker in (stopping, crashed):
+        running_job(worker=worker)
+
+    assert upkeep.delete_lost_workers(connection, lost_after=HOUR) == [crashed]

@@ -92,3 +92,10 @@ def test_the_queues_in_which_a_tenant_waits_for_other_workers(
 
     lease = timedelta(minutes=10)
     assert list_queues_of_others(connection, [tenant], queues=[own], lost_after=lease) == found
+
+
+def test_a_worker_that_died_while_idle_is_not_notified(connection):
+    add_worker(connection, "a")
+    connection.execute("UPDATE job_workers SET heartbeat_at = now() - interval '1 hour'")
+
+    assert wake_idle_workers(connection, ["default"], count=1) == []
