@@ -69,3 +69,13 @@ def test_a_receiver_that_raises_does_not_prevent_other_reports(connection, heard
         signals.schedule_late.disconnect(failing)
 
     assert len(heard) == 2
+
+
+def test_schedules_that_stay_late_for_the_same_time_are_each_reported_once(connection, heard):
+    due, watch = factories.server_now() - 10 * MINUTE, ScheduleWatch()
+
+    for name in "abc":
+        factories.CronScheduleFactory(name=name, next_run_at=due)
+        watch.run_once(connection, batch_size=10)
+
+    assert [name for name, _ in heard] == ["a", "b", "c"]

@@ -7,7 +7,12 @@ from datetime import UTC, date, datetime, timedelta
 import pytest
 
 from django_pgjobs.maintenance import partitions as module
-from django_pgjobs.maintenance.partitions import Partitioner, missing_days, past_retention
+from django_pgjobs.maintenance.partitions import (
+    HistoryPruner,
+    Partitioner,
+    missing_days,
+    past_retention,
+)
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.maintenance.partitions import Partition, create_partition, list_partitions
 from tests import factories
@@ -262,3 +267,29 @@ def test_a_locked_table_asks_for_a_retry(connection, connect):
     report = service.run_once(connection, batch_size=10)
 
     assert (len(report.touched), report.is_blocked) == (2, False)
+
+
+@pytest.mark.parametrize(
+    "service",
+    [
+        Partitioner(days_ahead=0, retention=DAY, ddl=False),
+        HistoryPruner(of_queues={"default": DAY}, of_jobs={}),
+    ],
+    ids=lambda service: service.name,
+)
+def test_more_than_one_batch_of_old_jobs_is_deleted(connection, service):
+    for _ in range(3):
+        factories.completed_job(completed_at=factories.server_now() - 2 * DAY)
+
+    reports = [service.run_once(connection, batch_size=2) for _ in range(2)]
+
+    assert [(len(report.touched), report.is_full) for report in reports] == [(2, True), (1, False)]
+
+
+def test_no_partition_is_created_that_would_break_logical_replication(connection, caplog):
+    with connection.transaction(force_rollback=True):
+        connection.execute("CREATE PUBLICATION warehouse FOR TABLE jobs_completed")
+
+        assert not partitioner(days_ahead=0).run_once(connection, batch_size=10).touched
+
+    assert "warehouse" in caplog.text

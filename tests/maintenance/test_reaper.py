@@ -160,3 +160,39 @@ def test_a_gap_is_noticed(by_server, by_process, has_gap):
     this = (NOON + timedelta(seconds=by_server), 1000.0 + by_process)
 
     assert _has_gap(last, this, LEASE, timedelta(seconds=10)) is has_gap
+
+
+def test_a_cancelled_job_is_counted_as_lost_but_not_as_dead(connection, reaper):
+    factories.running_job(cancel_requested=True, lease_expired_by=EXPIRED)
+
+    reaper.run_once(connection, batch_size=10)
+
+    assert [one.kind for one in read_statistics(connection)] == ["lost"]
+
+
+def test_a_job_is_not_blamed_for_a_worker_that_served_other_shards(connection, reaper):
+    reaper.has_shards = True
+    job = factories.running_job(lease_expired_by=EXPIRED)
+
+    reaper.run_once(connection, batch_size=10)
+
+    job.refresh_from_db()
+    assert (job.status, job.attempt) == (JobStatus.FAILED, 0)
+
+
+def test_a_recovered_job_follows_the_backoff_base(connection, reaper):
+    reaper.backoff_base = timedelta(0)
+    job = factories.running_job(attempt=2, lease_expired_by=EXPIRED)
+
+    reaper.run_once(connection, batch_size=10)
+
+    job.refresh_from_db()
+    assert job.locked_by is None
+    assert job.scheduled_at <= factories.server_now()
+
+
+def test_a_run_from_before_the_clock_was_set_back_rules_out_no_outage(connect, connection, reaper):
+    factories.running_job(lease_expired_by=EXPIRED)
+    record_reaper_run(connection, at=factories.server_now() + 9 * LEASE)
+
+    assert reaper.run_once(connect(), batch_size=10).notes == {"grace": 1}

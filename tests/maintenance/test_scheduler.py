@@ -15,6 +15,7 @@ from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.monitoring.stuck import list_skipped_schedules
 from tests import factories
 from tests.invariants import check_invariants
+from tests.producer.test_waking import add_worker, notified
 from tests.store.calls import claim_jobs, complete
 from tests.store.test_enqueue import new_job
 
@@ -613,3 +614,14 @@ class TestUniqueJobs:
         scheduler.run_once(maintenance, batch_size=10, now=MIDNIGHT + HOUR)
         assert sorted(names.all()) == ["tests.known", "tests.noop"]
         assert sorted(records(other)) == [("01:00", record), ("01:00", "slot")]
+
+
+def test_a_tick_wakes_an_idle_worker(connection, connect, at):
+    listener = connect()
+    add_worker(connection, "a", queue="reports")
+    listener.execute("LISTEN channel_a")
+    hourly(job_name="tests.known")
+
+    at(HOUR)
+
+    assert notified(listener) == ["channel_a"]

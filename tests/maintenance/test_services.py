@@ -6,15 +6,24 @@ from datetime import timedelta
 
 from django_pgjobs import JobContext
 from django_pgjobs.maintenance.children import ChildSweeper
+from django_pgjobs.maintenance.cron.scheduler import SlotPruner
 from django_pgjobs.maintenance.presence import PresenceKeeper
 from django_pgjobs.maintenance.stager import Expirer, Stager
+from django_pgjobs.maintenance.unblocking.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
 from django_pgjobs.maintenance.unblocking.steps import Resumer
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from django_pgjobs.outbox import publish
+from django_pgjobs.schema.gate_names import PAUSE
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.schedules import skip_slots
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
+from tests.producer.test_waking import listen
+from tests.store import rows
+
+__all__ = ["listen"]
 
 PAST = timedelta(seconds=-1)
 
@@ -134,3 +143,44 @@ def test_more_than_one_batch_of_messages_is_checked(connection):
     reports = [Resumer().run_once(connection, batch_size=2) for _ in range(2)]
 
     assert [report.is_full for report in reports] == [True, False]
+
+
+def test_a_worker_stays_listed_during_its_second_lease(connection):
+    factories.JobWorkerFactory(heartbeat_at=factories.server_now() - 1.5 * rows.HOUR)
+
+    assert PresenceKeeper(lease=rows.HOUR).run_once(connection, batch_size=10).touched == []
+
+
+def test_resumed_jobs_are_unblocked_in_batches_and_wake_a_worker(connection, listen):
+    notified = listen("a")
+    for _ in range(3):
+        rows.blocked_job(f"{PAUSE}tests.noop")
+
+    reports = [PauseKeeper().run_once(connection, batch_size=2) for _ in range(2)]
+
+    assert [report.is_full for report in reports] == [True, False]
+    assert "channel_a" in notified()
+
+
+def test_a_workflow_that_has_missed_its_message_wakes_a_worker(connection, listen):
+    notified = listen("a")
+    job = factories.waiting_job(JobStatus.RETRYABLE, due_in=rows.HOUR, claims=1)
+    rows.add_step(job.id)
+    rows.add_message(job.id)
+
+    assert Resumer().run_once(connection, batch_size=10).notes == {"resumed": 1}
+    assert notified() == ["channel_a"]
+
+
+def test_the_permit_of_a_job_that_is_gone_is_pruned(connection):
+    rows.insert("job_seats", gate="limit bank", fence_token=1, job_id=rows.OTHER, cost=1)
+
+    assert GatePruner().run_once(connection, batch_size=1).is_full
+    assert rows.select("gate", "job_seats") == []
+
+
+def test_a_full_batch_of_old_schedule_runs_asks_for_another(connection):
+    skip_slots(connection, [(factories.CronScheduleFactory().id, rows.PAST)], now=rows.PAST)
+    pruner = SlotPruner(retention=rows.HOUR)
+
+    assert [pruner.run_once(connection, batch_size=1).is_full for _ in range(2)] == [True, False]
