@@ -8,6 +8,8 @@ from dataclasses import replace
 import pytest
 
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
+from django_pgjobs.states import Outcome
+from django_pgjobs.store.finish import Ending
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from tests.factories import WORKER
@@ -103,3 +105,23 @@ def test_the_claimer_learns_once_that_a_capped_tenant_has_a_free_slot(in_flight)
     in_flight.remove(attempts)
 
     assert [in_flight.take_below_caps() for _ in range(2)] == [{7}, set()]
+
+
+def test_the_free_slots_of_several_capped_tenants_add_up(in_flight):
+    for tenant in (7, 8):
+        in_flight.note_below_caps({tenant})
+
+    assert in_flight.take_below_caps() == {7, 8}
+
+
+def test_a_failure_wakes_the_claimer_for_its_retry(in_flight):
+    in_flight.add([attempt := new_attempt()])
+    attempt.outcome = Ending(id=1, fence_token=1, outcome=Outcome.FAILED)
+
+    in_flight.remove([attempt])
+
+    assert not in_flight.times_out(lambda: False, timeout=0)
+
+
+def test_the_steps_of_a_job_know_the_breaker_of_its_key():
+    assert new_attempt(breaker="bank/7").context._breaker == "bank/7"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from concurrent.futures import ThreadPoolExecutor
+from math import inf
 
 import pytest
 
@@ -74,3 +75,31 @@ def test_a_report_is_not_added_to_the_log_that_is_already_stored(finish, caplog)
 
     assert "job completed" in caplog.text
     assert captured_log(attempt.context) is None
+
+
+@pytest.fixture
+def full(finish):
+    """Return a report thread that has paused the pools, and the attempts that it expects."""
+    attempts, reports = [finish() for _ in range(16)], ReportThread()
+    reports.start()
+    for attempt in attempts:
+        reports.expect(attempt, Success(*attempt.key, "x" * 2**20))
+    yield reports, attempts
+    reports.stop(timeout=PATIENCE)
+
+
+def test_a_lost_attempt_makes_room_without_a_report(full, monkeypatch):
+    reports, attempts = full
+    monkeypatch.setattr("django_pgjobs.worker.finish.reports.monotonic", lambda: 0)
+    assert not reports.wait_for_room(0)
+
+    reports.submit(attempts[0], None)
+
+    assert reports.wait_for_room(0)
+
+
+def test_stalled_reports_do_not_pause_the_pools_forever(full, monkeypatch):
+    reports, _ = full
+    monkeypatch.setattr("django_pgjobs.worker.finish.reports.monotonic", lambda: inf)
+
+    assert reports.wait_for_room(0)

@@ -567,3 +567,12 @@ def test_the_cost_does_not_grow_with_a_backlog_or_its_dead_rows(connection, held
 
         assert plan["Actual Rows"] == 2
         assert plan["Shared Hit Blocks"] + plan["Shared Read Blocks"] < 100
+
+
+def test_a_job_that_overtakes_frees_a_slot_under_its_cap(full_processes):
+    worker = full_processes()
+    TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=1)
+    add("mail", tenant_id=7)
+
+    assert worker.claim() == ["mail"]
+    assert worker.started[-1].is_capped

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.definitions.pools import ASYNC, PROCESSES, THREADS
 from django_pgjobs.worker import capacity as capacity_module
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import PREFETCH_SECONDS, Capacity, Load
+from django_pgjobs.worker.capacity import PREFETCH_SECONDS, SPARE, Capacity, Load
 
 
 @pytest.fixture
@@ -147,3 +147,15 @@ def test_a_waiting_claimer_is_woken():
 
     waiting.join(10)
     assert not waiting.is_alive()
+
+
+@pytest.mark.parametrize(
+    ("pool", "is_draining", "lane"),
+    [(THREADS, False, SPARE), (THREADS, True, None), (ASYNC, False, None)],
+)
+def test_a_spare_thread_takes_only_threaded_jobs_and_none_in_a_drain(pool, is_draining, lane):
+    capacity = Capacity({pool: 1, SPARE: 1}, [])
+    capacity.loads[pool].add(["job"])
+    capacity.is_draining = is_draining
+
+    assert capacity.find_express_lane(pool) == lane

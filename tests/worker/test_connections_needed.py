@@ -106,3 +106,15 @@ def test_too_few_connections_cause_a_warning():
     (warning,) = explain_shortage(10, limits)
 
     assert all(value in warning for value in ("10", "max_connections", "97", "88"))
+
+
+def test_the_number_of_processes_comes_from_the_option_or_else_the_setting():
+    given = options(PROCESS_CONCURRENCY=77)
+
+    assert given.sizes[PROCESSES] == 3
+    assert replace(given, process_concurrency=None).sizes[PROCESSES] == 77
+
+
+@pytest.mark.parametrize(("steals", "others"), [(False, []), (True, ["default"])])
+def test_a_worker_connects_to_other_shards_only_if_it_steals(steals, others):
+    assert replace(options(), shards=["eu"], steals=steals).stolen_from == others

@@ -10,11 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs import enqueue_batch, signals
+from django_pgjobs import enqueue_batch, operations, signals
 from django_pgjobs.definitions.arguments.payloads import unkept_reason
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.states import Outcome
+from django_pgjobs.states import EXPECTED, Outcome
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
@@ -304,3 +304,52 @@ def test_dependents_that_a_late_cancellation_reaches_are_announced(finisher, con
         signals.jobs_cancelled.disconnect(note)
 
     assert (job.status, announced) == ("completed", [dependent.id])
+
+
+def test_an_expected_error_does_not_count_as_a_death(finisher, start):
+    attempt = start(max_attempts=1)
+    finisher.submit(attempt, ending_of(attempt, fingerprint=EXPECTED))
+
+    finisher.take_step()
+
+    assert (CompletedJob.objects.get().status, finisher.deaths) == ("dead", 0)
+
+
+def test_a_success_is_recorded_without_a_log_that_the_server_rejects(finisher, start):
+    attempt = start()
+    finisher.submit(attempt, Success(*attempt.key, "7", log="\0"))
+
+    finisher.take_step()
+
+    assert CompletedJob.objects.get().status == "completed"
+
+
+def test_outcomes_beyond_a_full_batch_are_written_next(finisher, start, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.finish.finisher.BATCH", 2)
+    for attempt in (start(), start(), start()):
+        finisher.submit(attempt, Success(*attempt.key, None))
+
+    for written in (2, 3):
+        finisher.take_step()
+        assert CompletedJob.objects.count() == written
+
+
+def test_a_force_stopped_attempt_is_reported_as_cancelled(finisher, start):
+    attempt, reported = start(), []
+    attempt.report = reported.append
+    operations.force_stop(attempt.job.id)
+    finisher.submit(attempt, Success(*attempt.key, None))
+
+    finisher.take_step()
+
+    assert [job.status for job in reported] == ["cancelled"]
+
+
+def test_a_requeue_that_ends_a_jobs_only_attempt_is_logged(finisher, start, caplog):
+    attempt = start(max_attempts=1)
+    attempt.outcome = ending_of(attempt, Outcome.RELEASED)
+    finisher.submit(attempt, attempt.outcome)
+
+    finisher.take_step()
+
+    assert [one.levelname for one in caplog.records if hasattr(one, "outcome")] == ["ERROR"]

@@ -15,6 +15,7 @@ from django_pgjobs.administration.operations.workers import drain_worker
 from django_pgjobs.definitions.attempts.context import StopReason
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
+from django_pgjobs.store.hung_jobs import request_inspection
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
@@ -22,6 +23,7 @@ from django_pgjobs.worker.finish.measurements import Measurements
 from tests import factories
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs, complete
+from tests.store.rows import select
 
 
 @pytest.fixture
@@ -274,3 +276,43 @@ def test_a_worker_that_stops_removes_its_row(heartbeat):
     heartbeat._before_end()
 
     assert not JobWorker.objects.exists()
+
+
+def test_a_cancellation_is_noticed_between_beats(heartbeat, attempt):
+    heartbeat.beat()
+    heartbeat._beat_at = math.inf
+    heartbeat._stopping.set()
+    heartbeat.check()
+    operations.cancel(None, [attempt.job.id])
+
+    heartbeat.take_step()
+
+    assert attempt.context.is_cancelled
+
+
+def test_a_finished_attempt_is_not_interrupted(heartbeat, attempt, unwanted):
+    operations.cancel(None, [attempt.job.id])
+    attempt.submit()
+
+    heartbeat.beat()
+
+    assert unwanted == []
+
+
+def test_an_error_makes_the_next_beat_due(heartbeat, worker):
+    heartbeat._stopping.set()
+    heartbeat.take_step()
+
+    heartbeat._after_error()
+    heartbeat.take_step()
+
+    assert len(worker.drains) == 2
+
+
+def test_a_stack_is_stored_only_while_it_is_requested(heartbeat, attempt, connection):
+    for hours, is_stored in [(-1, False), (1, True)]:
+        request_inspection(connection, attempt.job.id, duration=timedelta(hours=hours))
+
+        heartbeat.beat()
+
+        assert select("inspection IS NOT NULL", "jobs_active") == [is_stored]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from math import inf
 from random import Random
 
 import pytest
@@ -51,3 +52,15 @@ def test_the_listener_connects_only_if_its_host_has_no_session(listener, woken):
     listener.take_step()
 
     assert woken == [""]
+
+
+def test_a_connection_that_has_stopped_listening_is_closed(listener, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.listener.monotonic", lambda: inf)
+    with closing(connect("default", "host")) as host:
+        for _ in range(2):
+            listener.listen_on(host, 0)
+        host.execute("UNLISTEN news")
+
+        listener.listen_on(host, 0)
+
+        assert host.closed

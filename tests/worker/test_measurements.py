@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from dataclasses import replace
 from datetime import timedelta
 
 import psycopg
@@ -176,3 +177,31 @@ def test_an_unnamed_release_is_recorded_as_a_checksum(connection, attempts):
     measured(attempts, COMPLETED, DIED).write(connection)
 
     assert JobPeriod.objects.get().release == release_or_checksum() != ""
+
+
+def test_jobs_that_die_together_are_all_counted(attempts, connection):
+    measured(attempts, DIED, DIED).write(connection)
+
+    assert statistics(connection)["dead", 0] == 2
+
+
+def test_a_job_that_resumes_is_not_counted_as_started_again(attempts, connection):
+    measurements = measured(attempts, COMPLETED, COMPLETED)
+
+    measurements.note_claim("default", [replace(attempts[0].job, claims=2)], 0.003)
+    measurements.write(connection)
+
+    assert totals(connection) == (2, 2, 0, 0)
+
+
+def test_statistics_of_a_job_are_merged_after_a_day_and_kept_for_a_week(connection):
+    midnight = factories.server_now().replace(hour=0, minute=0, second=0, microsecond=0)
+    counts = {"completed": 1, "failed": 0, "dead": 0, "microseconds": 0}
+    for days, minutes in [(5, 0), (5, 30), (8, 0)]:
+        period = midnight + timedelta(days=-days, minutes=minutes)
+        JobPeriod.objects.create(job_name="pay", period=period, first_seen=period, **counts)
+
+    reports = [MinutePruner().run_once(connection, batch_size=1) for _ in range(2)]
+
+    assert [report.is_full for report in reports] == [True, False]
+    assert JobPeriod.objects.get().completed == 2

@@ -10,6 +10,8 @@ import pytest
 from django_pgjobs.worker.claim import queue_order as queues_module
 from django_pgjobs.worker.claim.queue_order import EMPTY_FOR, QueueOrder
 from django_pgjobs.worker.options import parse_queues
+from tests import factories
+from tests.worker.claims import claimer
 
 
 def serve(order: QueueOrder, turns: int, jobs: int = 1, empty: frozenset[str] = frozenset()):
@@ -160,3 +162,24 @@ def test_a_hurried_claim_skips_for_longer_unless_the_order_is_strict(monkeypatch
     monkeypatch.setattr(queues_module, "monotonic", lambda: 100.0 + 1.5 * EMPTY_FOR)
 
     assert order.was_empty("a") is not is_strict
+
+
+def test_the_highest_weight_is_allowed():
+    assert parse_queues("a=1000") == {"a": 1000}
+
+
+def test_replaced_queues_are_served_in_their_new_order():
+    order = QueueOrder({"a": 1, "b": 1}, is_strict=True)
+
+    order.replace(["c", "b"])
+
+    assert order.candidates() == order.names == ["c", "b"]
+
+
+def test_queues_can_be_compared_by_the_highest_priority_of_any_tenant(connection):
+    walker = claimer(a=1, b=1)
+    walker.order.compares_priorities = True
+    for tenant, (queue, priority) in enumerate([("a", 5), ("b", 1), ("b", 9)]):
+        factories.pending_job(tenant_id=tenant, queue_name=queue, priority=priority)
+
+    assert [job.queue_name for job in walker.claim(connection, 1)] == ["b"]

@@ -274,3 +274,55 @@ def test_failures_from_before_an_operator_action_do_not_undo_it(
     tally.note(failures)
     tally.exchange(connection)
     assert Breaker.objects.get(pk="bank").state == "open"
+
+
+@pytest.mark.parametrize(
+    ("outcome", "counted"),
+    [
+        (ending(is_refusal=True), (1, 0)),
+        (ending(Outcome.SNOOZED, successful_calls=2, retries_call=True), (2, 1)),
+    ],
+    ids=["refusal", "steps"],
+)
+def test_a_budget_counts_the_calls_to_the_service(connection, registry, tally, outcome, counted):
+    registry.add(JobDefinition(name="post", function=post, retry_budget=RetryBudget()))
+
+    tally.note([(claimed("post"), outcome)])
+    tally.exchange(connection)
+
+    assert counts(connection) == [("job post", *counted)]
+
+
+def test_stored_retries_and_successful_steps_are_in_the_budget(connection, tally):
+    tally.note([(claimed("pay"), ending())] * 3)
+    tally.exchange(connection)
+
+    assert tally.judge(claimed("pay"), ending(successful_calls=4)).spread == MINUTE
+
+
+def test_a_budget_recovers_without_further_outcomes(connection, tally):
+    tally.note([(claimed("pay"), ending())] * 3)
+    tally.exchange(connection)
+    connection.execute("UPDATE outcome_counts SET counted_at = now() - interval '1 hour'")
+
+    tally.exchange(connection)
+
+    assert tally.judge(claimed("pay"), ending()).spread == timedelta(0)
+
+
+def test_a_probe_counts_for_its_key_and_its_breaker_even_after_an_error(
+    connection, registry, tally
+):
+    breaker = django_pgjobs.Breaker("mail", per_tenant=True)
+    registry.add(JobDefinition(name="post", function=post, breaker=breaker))
+    tally.exchange(connection)
+    probe = replace(claimed("post"), breaker="mail/7", is_probing_all=True)
+    tally.note([(probe, Success(1, 1, None)), (probe, ending())])
+    with connection.transaction(force_rollback=True):
+        connection.execute("SET TRANSACTION READ ONLY")
+        with pytest.raises(psycopg.errors.ReadOnlySqlTransaction):
+            tally.exchange(connection)
+
+    tally.exchange(connection)
+
+    assert counts(connection) == [("breaker mail", 1, 1), ("breaker mail/7", 0, 1)]

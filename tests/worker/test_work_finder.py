@@ -8,6 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from django_pgjobs.states import JobStatus
+from django_pgjobs.worker.celery_queues import CeleryQueues
 from django_pgjobs.worker.claim import queue_order
 from django_pgjobs.worker.claim.finder import WorkFinder
 from django_pgjobs.worker.claim.queue_order import FORGET_AFTER, KEPT_QUEUES, QueueOrder
@@ -91,3 +93,33 @@ def test_unused_queues_are_forgotten_and_discovered_again(connection, finder, mo
         assert finder.poll()
         assert [one.id for one in walker.claim(connection, 1)] == [job.id]
     assert walker.walks.keys() <= order.served
+
+
+def test_a_snoozed_job_limits_the_sleep(finder):
+    factories.waiting_job(JobStatus.RETRYABLE, due_in=timedelta(hours=1))
+
+    finder.stage(None)
+
+    assert 0 < finder.due_in() <= 3_600
+
+
+def test_paused_queues_and_those_of_other_workers_hold_no_work(finder):
+    factories.pending_job(queue_name="other")
+    factories.pending_job()
+    assert (finder.list_pending(), finder.has_work_left()) == (["default"], True)
+
+    factories.PausedQueueFactory()
+
+    assert (finder.list_pending(), finder.has_work_left()) == ([], False)
+
+
+def test_a_forced_search_discovers_every_queue_but_those_of_celery(finder):
+    finder.discovers_queues, finder.discover_at = True, inf
+    finder.left = CeleryQueues(frozenset({"celery"}))
+    factories.pending_job(queue_name="celery")
+    factories.pending_job(queue_name="routed", meta={"celery": {}})
+    factories.pending_job(queue_name="new")
+
+    assert not finder.discover_if_due(force=False)
+    assert finder.discover_if_due(force=True)
+    assert finder.context.order.names == ["default", "new"]
