@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from itertools import permutations
 
 import pytest
 
@@ -40,6 +41,7 @@ def test_a_name_stands_for_a_breaker_and_a_number_for_a_budget():
         *(("name", value) for value in ("", "a\x00", "\ud800", "x" * 201)),
         *(("failure_ratio", value) for value in (0, 1.5, float("nan"), True)),
         *(("minimum", value) for value in (0, 2**31)),
+        *(("by", value) for value in (7, (7,))),
         ("probes", 1.5),
         *(("period", value) for value in (timedelta(0), timedelta(hours=2))),
         *(("cooldown", value) for value in (timedelta(0), timedelta(days=2))),
@@ -94,3 +96,49 @@ def test_within_the_budget_no_retry_waits_longer(successes, retries):
 )
 def test_retries_beyond_the_budget_are_spread_out(successes, retries, spread):
     assert BUDGET.spread(successes=successes, retries=retries) == spread
+
+
+@pytest.mark.parametrize("key", [{"by": "host"}, {"per_tenant": True}], ids=str)
+def test_the_name_of_a_keyed_breaker_has_no_slash(key):
+    with pytest.raises(InvalidHandler, match="'/'"):
+        Breaker("bank/eu", **key)
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), list(permutations([Breaker("bank", per_tenant=True), "bank/eu"]))
+)
+def test_a_name_must_not_look_like_a_key_of_another_breaker(first, second):
+    registry = Registry()
+    registry.add(define(breaker=first))
+
+    with pytest.raises(InvalidHandler, match="bank/eu"):
+        registry.add(define("y", other, breaker=second))
+
+
+def test_a_name_may_extend_that_of_a_breaker_without_keys():
+    registry = Registry()
+
+    registry.add(define(breaker="bank"))
+    registry.add(define("y", other, breaker="bank/eu"))
+
+    assert [one.name for one in registry.breakers()] == ["bank", "bank/eu"]
+
+
+def test_the_default_tenant_has_its_own_key():
+    assert Breaker("bank", per_tenant=True).name_for(0, {}) == "bank/tenant 0"
+
+
+def test_the_registry_lists_a_breaker_with_all_its_options():
+    options = {
+        "failure_ratio": 0.9,
+        "minimum": 4,
+        "period": 5 * MINUTE,
+        "cooldown": SECOND,
+        "probes": 3,
+    }
+    registry = Registry()
+    registry.add(define(breaker=Breaker("bank", **options)))
+
+    (listed,) = registry.breakers()
+
+    assert {name: getattr(listed, name) for name in options} == options

@@ -5,10 +5,14 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from asgiref.sync import async_to_sync
 
 from django_pgjobs import ChunkedJob, JobContext
-from django_pgjobs.definitions.attempts.context import captured_log
+from django_pgjobs.definitions.attempts import timeouts
+from django_pgjobs.definitions.attempts.context import StopReason, captured_log, tell_to_stop
 from django_pgjobs.definitions.attempts.logs import AttemptLog
+from tests import factories
+from tests.store import rows
 
 FOR_HANDLERS = {
     *("id", "uid", "name", "queue", "priority", "tenant_id", "worker_id", "database"),
@@ -46,3 +50,58 @@ def test_the_hidden_members_still_work(kind):
     assert context.is_cancelled
     assert context.claimed_meta == {"batch": 3}
     assert context.log is captured_log(context) is log
+
+
+def test_a_job_without_meta_is_in_no_batch():
+    assert JobContext(id=1, name="n").batch is None
+
+
+def test_async_code_reads_the_parents(db):
+    parent = factories.completed_job(result=7)
+    context = JobContext(id=rows.dependent_of(parent).id, name="n")
+
+    assert [one.result for one in async_to_sync(context.aparents)()] == [7]
+
+
+def test_the_last_outcome_of_a_job_in_a_chunk_counts():
+    job, error = ChunkedJob(id=1, name="n"), ValueError()
+
+    job.complete(1)
+    job.end(error)
+    assert job.outcome is error
+
+    job.complete(2)
+    assert job.outcome.result == 2
+
+
+def test_a_cancellation_does_not_hide_a_lost_lease():
+    context = JobContext(id=1, name="n")
+
+    tell_to_stop(context, StopReason.LEASE_LOST)
+    tell_to_stop(context, StopReason.CANCELLED)
+
+    assert context._stop_reason is StopReason.LEASE_LOST
+
+
+PROGRESS = {
+    "report": (JobContext, lambda context: context.progress(1)),
+    "output": (JobContext, lambda context: context.write("a")),
+    "cursor": (JobContext, lambda context: context.save_cursor(1)),
+    "step": (JobContext, lambda context: context.step("a", int)),
+    "complete": (ChunkedJob, lambda job: job.complete()),
+    "end": (ChunkedJob, lambda job: job.end(ValueError())),
+}
+
+
+@pytest.mark.parametrize(("kind", "act"), PROGRESS.values(), ids=PROGRESS)
+def test_every_kind_of_progress_extends_the_time_left(tables, monkeypatch, kind, act):
+    row = factories.running_job()
+    monkeypatch.setattr(timeouts, "monotonic", lambda: 0)
+    overtime = timeouts.Overtime(3600)
+    context = kind(id=row.id, name=row.job_name, _fence_token=row.fence_token, _overtime=overtime)
+    context.begin(timeout=timedelta(hours=1))
+    monkeypatch.setattr(timeouts, "monotonic", lambda: 1800)
+
+    act(context)
+
+    assert context.time_left > timedelta(hours=1)

@@ -367,3 +367,53 @@ def test_only_a_foreign_task_with_one_attempt_runs_at_most_once(max_attempts):
 
     assert task.runs_at_most_once is (max_attempts == 1)
     assert not define(max_attempts=max_attempts).runs_at_most_once
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"unique_by": 7},
+        {"unique_for": 0},
+        {"unique_for": 60, "debounce": 5},
+        {"debounce_at_most": 60, "unique_by": "left"},
+    ],
+    ids=str,
+)
+def test_invalid_uniqueness_is_rejected(rejected, options):
+    assert next(iter(options)) in rejected(**options)
+
+
+def test_a_debounced_handler_of_any_arguments_needs_unique_by(rejected):
+    def collect(**options): ...
+
+    assert "unique_by" in rejected(collect, debounce=5)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"group_by": "left"},
+        {"unique_by": []},
+        {"payload_version": 2, "upcast": lambda arguments, version: arguments},
+    ],
+    ids=["grouped", "unique", "other version"],
+)
+def test_an_unsuitable_failure_hook_is_rejected(rejected, options):
+    assert "'undo'" in rejected(on_failure=define(name="undo", **options))
+
+
+def test_a_failure_hook_must_be_a_job(rejected):
+    assert "@job" in rejected(on_failure=handler)
+
+
+def test_a_failure_hook_cannot_require_an_optional_argument(rejected):
+    def undo(left, right, **others): ...
+
+    assert "'right'" in rejected(on_failure=define(undo, name="undo"))
+
+
+def test_an_async_generator_is_no_handler(rejected):
+    async def stream():
+        yield
+
+    assert "generator" in rejected(stream)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from concurrent.futures import ThreadPoolExecutor
+from subprocess import CalledProcessError
 
 import pytest
 from asgiref.sync import async_to_sync
 
+from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
@@ -17,6 +19,7 @@ from django_pgjobs.definitions.attempts.errors import (
     storable,
     traceback_of,
 )
+from django_pgjobs.definitions.attempts.stderr import with_stderr
 
 
 class Unprintable(Exception):
@@ -216,3 +219,12 @@ def test_a_fingerprint_does_not_depend_on_the_depth_of_a_recursion():
 
 def test_an_error_without_a_traceback_has_a_fingerprint():
     assert fingerprint_of(ValueError()) != fingerprint_of(KeyError())
+
+
+@pytest.mark.parametrize("has_encrypted", [False, True])
+def test_stderr_is_left_out_if_the_stored_arguments_were_encrypted(has_encrypted):
+    context = JobContext(id=1, name="tests.noop", _has_encrypted=has_encrypted)
+
+    text = with_stderr("", CalledProcessError(1, "pay", stderr="No account DE02"), context)
+
+    assert ("DE02" in text) is not has_encrypted

@@ -12,6 +12,7 @@ import pytest
 
 from django_pgjobs.definitions.arguments.payloads import encode_payload
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from django_pgjobs.definitions.gates.limits import Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
@@ -219,3 +220,7 @@ def test_a_value_has_one_key_however_it_is_written(values, keys):
 
     assert len(set(map(definition.group_of, payloads))) == keys
     assert len(set(map(definition.unique_key_of, payloads))) == keys
+
+
+def test_an_exhausted_limit_does_not_hide_another_error_of_its_group():
+    assert exhaustion_in(ExceptionGroup("both", [LimitExhausted("bank"), ValueError()])) is None

@@ -25,11 +25,14 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
+from django_pgjobs.definitions.arguments.encryption import upcast_arguments
 from django_pgjobs.definitions.arguments.payloads import (
     decode_payload,
     decode_value,
     encode_payload,
+    encode_result,
     encode_value,
+    stored_forms,
 )
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from django_pgjobs.models import ActiveJob
@@ -478,3 +481,36 @@ def test_a_malformed_payload_is_undecodable(text, problem):
         decode_payload(text)
 
     assert str(caught.value).startswith(problem)
+
+
+def test_a_result_is_measured_in_bytes():
+    assert encode_result("éé", max_bytes=6) == '"éé"'
+    with pytest.raises(PayloadTooLarge):
+        encode_result("éé", max_bytes=5)
+
+
+@pytest.mark.parametrize("value", [Decimal("1.50"), date(2026, 7, 1), UUID(int=7), 2.5], ids=repr)
+def test_a_search_for_its_text_finds_a_stored_value(value):
+    assert json.loads(encode_value(value, "value")) in stored_forms(str(value))
+
+
+def test_arguments_of_a_newer_version_cannot_be_read():
+    with pytest.raises(UndecodablePayload, match="version 2"):
+        upcast_arguments(ActiveJob(job_name="tests.noop", payload={}, payload_version=2))
+
+
+def test_stored_arguments_are_upcast_if_their_job_is_known(declare):
+    @declare(payload_version=2, upcast=lambda old, version: {"cents": old["euros"] * 100})
+    def pay(cents): ...
+
+    rows = [
+        ActiveJob(job_name=name, payload={"euros": 1}, payload_version=1)
+        for name in (pay.name, "elsewhere")
+    ]
+
+    assert list(map(upcast_arguments, rows)) == [{"cents": 100}, {"euros": 1}]
+
+
+def test_a_boolean_key_is_not_taken_for_an_integer():
+    with pytest.raises(InvalidPayload, match="bool"):
+        encode_value({True: "yes"}, "value")

@@ -55,3 +55,9 @@ def test_the_preview_starts_now_by_default():
 def test_an_expression_that_is_never_due_is_rejected():
     with pytest.raises(InvalidSchedule):
         preview("0 0 30 2 *", "UTC")
+
+
+def test_the_time_zone_defaults_to_that_of_the_project(settings):
+    settings.TIME_ZONE = "Asia/Tokyo"
+
+    assert shown("@daily", None, "2026-01-01T00:00Z", 1) == [("2026-01-02 00:00:00 +0900", "")]

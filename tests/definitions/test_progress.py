@@ -8,7 +8,9 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts import timeouts
 from django_pgjobs.definitions.attempts.context import reported_progress, start_timeouts
+from django_pgjobs.definitions.attempts.progress import JobProgress
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import InvalidHandler
 
@@ -103,3 +105,57 @@ def test_a_progress_timeout_is_a_duration(timeout):
 
     with pytest.raises(InvalidHandler, match=r"progress_timeout.*duration"):
         JobDefinition(name="tests.job", function=handler, progress_timeout=timeout)
+
+
+def test_zero_is_a_report():
+    job = context()
+
+    job.progress(0, 0)
+
+    assert stored(job) == {"current": 0, "total": 0}
+
+
+def test_a_progress_timeout_replaces_the_default_timeout(settings):
+    settings.PGJOBS = {"DEFAULT_TIMEOUT": HOUR}
+
+    def export(context): ...
+
+    assert (
+        JobDefinition(name="x", function=export, progress_timeout=HOUR).effective_timeout is None
+    )
+
+
+@pytest.mark.parametrize(("current", "total", "percent"), [(-1, 2, 0), (3, 2, 100), (0, 0, None)])
+def test_the_percentage_stays_within_its_range(current, total, percent):
+    assert JobProgress(current, total).percent == percent
+
+
+@pytest.mark.parametrize(
+    ("reports", "deadline"),
+    [({8: 1, 16: 2}, 26), ({8: 1, 16: 1}, 18), ({11: 1}, 10)],
+    ids=["advancing", "repeated", "too late"],
+)
+def test_only_new_and_timely_progress_restarts_the_timeout(monkeypatch, reports, deadline):
+    times = [0]
+    monkeypatch.setattr(timeouts, "monotonic", lambda: times[-1])
+    job = JobContext(id=1, name="n", _expires_at=10, _overtime=timeouts.Overtime(10))
+
+    for time, current in reports.items():
+        times.append(time)
+        job.progress(current)
+
+    times.append(deadline - 1)
+    assert not timeouts.has_timed_out(job)
+    times.append(deadline)
+    assert timeouts.has_timed_out(job)
+
+
+@pytest.mark.parametrize("timeout", [None, HOUR])
+def test_progress_extends_only_the_default_timeout(settings, timeout):
+    settings.PGJOBS = {"PROGRESS_EXTENDS_TIMEOUT": True}
+
+    def export(context): ...
+
+    definition = JobDefinition(name="x", function=export, timeout=timeout)
+
+    assert definition.progress_extends_timeout is (timeout is None)

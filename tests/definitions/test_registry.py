@@ -156,3 +156,19 @@ def test_a_renamed_job_is_guessed_without_listing_every_name(empty):
 
     assert "shop.jobs.mail_digest" in empty.explain_missing("shop.jobs.send_digest")
     assert "other_" not in empty.explain_missing("shop.jobs.unrelated")
+
+
+def test_a_definition_is_removed_with_its_former_names(empty):
+    definition = JobDefinition(name="mail", function=send, former_names="letter")
+    empty.add(definition)
+
+    empty.remove(definition)
+
+    assert empty.names == []
+
+
+def test_a_failure_hook_has_its_own_payload_version(empty):
+    hook = define(post, "undo")
+    empty.add(JobDefinition(name="mail", function=send, payload_version=2, on_failure=hook))
+
+    assert [one.version for one in empty.hooks(queue="default", max_attempts=3)] == [1]

@@ -15,7 +15,7 @@ import pytest
 from django_pgjobs import Backoff, Retry
 from django_pgjobs.conf import LONGEST_DURATION
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.retries import chosen_delay, may_succeed
+from django_pgjobs.definitions.retries import chosen_delay, may_succeed, retry_duration
 from django_pgjobs.exceptions import (
     InvalidHandler,
     InvalidPayload,
@@ -238,3 +238,15 @@ def test_an_invalid_option_is_rejected(options, problem):
 def test_an_invalid_backoff_is_rejected(base, cap, problem):
     with pytest.raises(InvalidHandler, match=f"Backoff: base .*{problem}"):
         Backoff(base=base, cap=cap)
+
+
+def test_retry_on_applies_to_the_members_of_a_group():
+    assert may_succeed(ExceptionGroup("no", [InvalidPayload("no")]), retry_on=(InvalidPayload,))
+
+
+@pytest.mark.parametrize(
+    ("policy", "duration"),
+    [(10, 30 * SECOND), (Backoff(base=2, cap=6), 6 * SECOND), (lambda attempt, error: 1, None)],
+)
+def test_the_retry_duration_is_the_average_sum_of_the_delays(policy, duration):
+    assert retry_duration(policy, max_attempts=4) == duration

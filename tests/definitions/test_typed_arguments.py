@@ -465,3 +465,29 @@ def test_people_do_not_see_the_guard(declare, admin_client):
     for text in (out.getvalue(), export):
         assert "large" in text
         assert "$pgjobs" not in text
+
+
+@dataclass
+class Square:
+    side: int
+    area: int = field(init=False)
+
+    def __post_init__(self):
+        self.area = self.side**2
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Square, Square(3)),
+        (dict[Size, int], {Size.LARGE: 1}),
+        (list[Size | None], [Size.LARGE, None]),
+    ],
+    ids=["computed field", "enum key", "optional item"],
+)
+def test_every_part_of_a_value_is_rebuilt(annotated, seen, annotation, value):
+    annotated(annotation).enqueue(value)
+
+    run_jobs()
+
+    assert seen == [value]

@@ -202,3 +202,31 @@ def test_a_number_in_json_keeps_its_digits(annotation, text, expected):
 def test_a_huge_exponent_is_not_expanded():
     with pytest.raises(ParseError, match="inf"):
         read_argument(taking(list[int]), "value", "[1e5000]")
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"), [(str, True), (str, ["a"]), (list[str], {"a": 1})]
+)
+def test_a_json_value_of_another_shape_is_rejected(annotation, value):
+    with pytest.raises(ParseError, match="value"):
+        read_arguments(taking(annotation), {"value": value})
+
+
+def test_code_unpacks_names_that_are_not_identifiers():
+    code = code_of(jobs.collect.name, jobs.collect.definition, {"reply-to": 1, "cc": 2})
+
+    assert code.endswith("collect.enqueue(**{'reply-to': 1, 'cc': 2})")
+
+
+def test_the_annotation_of_kwargs_applies_to_each_of_them():
+    def handler(**prices: Decimal) -> None: ...
+
+    assert read_argument(handler, "tea", "1.10") == Decimal("1.10")
+
+
+def test_a_space_does_not_split_a_list_of_strings():
+    assert read_argument(taking(list[str]), "value", "New York, Rome") == ["New York", "Rome"]
+
+
+def test_the_choice_with_the_same_case_wins():
+    assert read_argument(taking(Literal["m", "M"]), "value", "M") == "M"
