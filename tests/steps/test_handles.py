@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from uuid import UUID
+
 import pytest
 from asgiref.sync import async_to_sync
 from django.core.management import CommandError, call_command
@@ -13,6 +15,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.outbox import publish
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
+from tests.factories import completed_job
 from tests.outbox.test_publishing import SHELF
 
 pytestmark = pytest.mark.django_db
@@ -169,3 +172,49 @@ def test_an_event_outlives_the_workflow_that_published_it(declare, settings):
 
     assert not job.cancel(children=True)
     assert get_job(job.result).status == "blocked"
+
+
+def test_async_code_finds_a_job_of_a_tenant_under_its_former_name(order):
+    request = order(former_names="tests.purchase").using(tenant=3)
+    job = request.enqueue(number=7)
+    ActiveJob.objects.update(job_name="tests.purchase")
+
+    assert async_to_sync(request.afind)(number=7).id == job.id
+
+
+def test_async_code_cancels_children(pay_run):
+    job, stranger = pay_run
+
+    async_to_sync(job.acancel)(children=True)
+
+    assert ActiveJob.objects.get().pk == stranger.id
+
+
+def test_an_encrypted_message_reaches_the_job_of_a_tenant(order, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    job = order(encrypt=True).using(tenant=3).enqueue(number=7)
+
+    job.send("paid", "by card")
+    run_jobs()
+
+    assert job.steps()["paid"].result == "by card"
+
+
+def test_a_uuid_and_its_text_are_the_same_message_key():
+    job, key = noop.enqueue(), UUID(int=7)
+
+    assert [job.send("paid", key=one) for one in (key, str(key))] == [True, False]
+
+
+def test_a_wait_does_not_show_the_result_of_the_other_job(declare):
+    other = completed_job(result="private")
+
+    @declare
+    def handler(context: JobContext) -> None:
+        context.wait_for_job("other", other.id)
+
+    job = handler.enqueue()
+    run_jobs()
+
+    step = job.steps()["other"]
+    assert (step.status, step.awaited_id, step.result) == ("finished", other.id, None)

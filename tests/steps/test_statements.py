@@ -179,3 +179,11 @@ def test_a_resumed_workflow_counts_toward_its_rates_again_only_after_a_failure(
 
     job.refresh_from_db()
     assert job.meta == meta
+
+
+def test_a_duplicate_message_is_no_error_when_the_inbox_is_full(monkeypatch):
+    monkeypatch.setattr(steps, "MAX_UNREAD", 1)
+    job = running_job()
+    rows.add_message(job.id, "a")
+
+    assert steps.insert_message(connection, job.id, "a", "2") is False

@@ -14,6 +14,7 @@ from django.contrib.auth.models import Group
 from django.db import connection, transaction
 
 from django_pgjobs import ChunkedJob, JobContext, Message, enqueue_batch, get_job
+from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.definitions.steps import journal, waits
 from django_pgjobs.exceptions import InvalidPayload, StepError
 from django_pgjobs.models import ActiveJob
@@ -394,3 +395,95 @@ def test_async_handlers_have_the_same_steps(declare):
 
     assert job.result == [1, 2]
     assert sorted(effects()) == ["a", "b", "release", "sync"]
+
+
+def test_keyed_messages_arrive_with_the_name_of_their_topic(declare):
+    @declare
+    async def handler(context: JobContext) -> list:
+        messages = [await context.areceive(name, on={"order#7"}) for name in "ab"]
+        return [[one.name, one.value] for one in messages]
+
+    job = handler.enqueue()
+    accepted = [async_to_sync(job.asend)("order#7", key, key=key) for key in (1, 0, 0)]
+    run_jobs()
+
+    assert accepted == [True, True, False]
+    assert job.result == [["order#7", 1], ["order#7", 0]]
+
+
+def test_async_waits_time_out(declare):
+    later = echo.using(delay="1 day")
+    other, batch = later.enqueue(), enqueue_batch([later.prepare()])
+
+    @declare
+    async def handler(context: JobContext) -> None:
+        assert await context.areceive("message", timeout=0) == Message(False)
+        assert await context.await_for_job("job", other.id, timeout=0) is None
+        assert await context.await_for_batch("batch", batch.id, timeout=0) is None
+
+    handler.enqueue()
+
+    assert outcomes() == ["completed"]
+
+
+def test_a_job_may_wait_for_a_group_of_the_same_name_in_another_tenant(declare):
+    batch = enqueue_batch([echo.using(tenant=2, group="g", delay="1 day").prepare()])
+
+    @declare
+    def handler(context: JobContext) -> None:
+        assert context.wait_for_batch("batch", batch.id, timeout=0) is None
+
+    handler.using(tenant=1, group="g").enqueue()
+
+    assert outcomes() == ["completed"]
+
+
+def test_a_failed_atomic_step_of_an_async_handler_is_rolled_back(declare):
+    @declare
+    async def handler(context: JobContext) -> None:
+        with suppress(Broken):
+            await context.astep("a", lambda: create("a") and broken(), atomic=True)
+
+    handler.enqueue()
+
+    assert (outcomes(), effects()) == (["completed"], [])
+
+
+def test_the_shortest_of_concurrent_sleeps_resumes_the_job(declare):
+    @declare
+    async def handler(context: JobContext) -> None:
+        await asyncio.gather(*(context.asleep(one, one) for one in ("1 day", "1 hour", "2 days")))
+
+    job = handler.enqueue()
+    run_jobs()
+    advance("1 hour")
+    run_jobs()
+
+    assert job.steps()["1 hour"].status == "finished"
+
+
+def test_the_steps_of_earlier_attempts_count_toward_the_size_limit(declare, monkeypatch):
+    monkeypatch.setattr(journal, "MAX_BYTES", 100)
+
+    @declare
+    def handler(context: JobContext) -> None:
+        for name in "abc":
+            context.step(name, lambda: "é" * 30)
+
+    handler.enqueue()
+    run_jobs(crash_after_step="a")
+
+    with pytest.raises(StepError, match="'c'"):
+        run_jobs()
+
+
+def test_no_step_begins_once_the_worker_has_seen_a_cancellation(declare):
+    @declare
+    def handler(context: JobContext) -> None:
+        mark_cancelled(context)
+        context.step("a", lambda: create("a"))
+
+    handler.enqueue()
+    run_jobs()
+
+    assert effects() == []
