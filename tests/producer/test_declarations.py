@@ -17,6 +17,7 @@ from django_pgjobs import enqueue, job, operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
+from tests.store.rows import select
 
 pytestmark = pytest.mark.usefixtures("db", "declare")
 
@@ -294,3 +295,25 @@ def test_sql_keeps_the_period_of_unique_for(opted_in, unique_by, first, then):
     with connection.cursor() as cursor:
         cursor.execute("UPDATE job_keys SET expires_at = taken_at")
     assert then() != holder
+
+
+def test_migrate_updates_every_option_of_a_stored_declaration(opted_in):
+    old = job(name="pay", unique_for="1 day", unique_by="order")(succeed)
+    migrate()
+    registry.remove(old.definition)
+    declare_pay()
+    migrate()
+
+    by_sql()
+
+    assert stored() == DECLARED
+    assert select("job_id", "job_keys") == []
+
+
+def test_a_schedule_without_the_code_gets_the_key_of_a_singleton(opted_in):
+    declare_pay(unique_by=[])
+    migrate()
+
+    by_schedule(has_code=False, is_manual=True)
+
+    assert stored()["idempotency_key"] == "*"

@@ -12,9 +12,10 @@ from asgiref.sync import async_to_sync
 from django.db import connection, connections, transaction
 from django.test.utils import CaptureQueriesContext
 
-from django_pgjobs import EnqueuedJob, aget_job, get_job
+from django_pgjobs import EnqueuedJob, aget_job, enqueue_batch, get_job
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import JobNotFound
+from django_pgjobs.models import AuditEntry
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app import jobs
@@ -206,3 +207,37 @@ def test_a_finished_job_is_found_regardless_of_its_age(db, days):
 def test_the_lowest_bigint_is_not_found(db):
     with pytest.raises(JobNotFound):
         get_job(-(2**63))
+
+
+def test_a_handle_cancels_and_redrives_with_a_reason_and_shows_the_new_status(db):
+    job = get_job(jobs.noop.enqueue().id)
+
+    assert async_to_sync(job.acancel)(reason="Too early.")
+    assert job.status == "cancelled"
+    assert async_to_sync(job.aredrive)(reason="Approved.")
+    assert job.status == "pending"
+
+    assert [one.reason for one in AuditEntry.objects.order_by("id")] == ["Too early.", "Approved."]
+
+
+def test_cancelling_a_running_job_returns_true(db):
+    assert get_job(factories.running_job().id).cancel()
+
+
+def test_an_async_wait_without_time_checks_once(db):
+    job = get_job(factories.completed_job().id)
+
+    assert async_to_sync(job.async_wait)(0)
+
+
+def test_async_code_reads_the_progress_of_a_batch(db):
+    batch = enqueue_batch([jobs.noop.prepare()] * 2)
+
+    assert async_to_sync(batch.aprogress)().unfinished == 2
+
+
+def test_true_is_not_the_id_one(db):
+    factories.completed_job(id=1)
+
+    with pytest.raises(JobNotFound):
+        get_job(True)

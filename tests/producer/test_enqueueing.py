@@ -27,6 +27,7 @@ from tests import factories
 from tests.app.jobs import add, collect, echo, noop, send
 from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.store.calls import complete
+from tests.store.rows import select
 
 EARLY = datetime(1900, 1, 1, 0, 0, 1, tzinfo=UTC)
 LATE = datetime(9799, 12, 31, tzinfo=UTC)
@@ -620,3 +621,17 @@ def test_the_extreme_values_are_stored(db, field):
     enqueued = LONGEST[field]()
 
     assert ActiveJob.objects.get().id == enqueued.id
+
+
+def test_a_grouped_job_in_a_mixed_bulk_insert_takes_its_position(db):
+    _, grouped = enqueue_many([noop.prepare(), noop.using(group="g").prepare()])
+
+    assert select("job_id", "job_places") == [grouped.id]
+
+
+def test_a_large_bulk_insert_keeps_control_characters_in_a_group(db):
+    group = "a\r\n\t\\b"
+
+    first, *_ = enqueue_many([noop.using(group=group).prepare(), *[noop.prepare()] * COPY_FROM])
+
+    assert ActiveJob.objects.get(pk=first.id).group_key == group

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import inspect
+import pickle
 from datetime import timedelta
 
 import pytest
 from asgiref.sync import async_to_sync, iscoroutinefunction
 from django.db import transaction
 
-from django_pgjobs import EnqueuedJob, Job, enqueue, enqueue_many, job
+from django_pgjobs import EnqueuedJob, Job, enqueue, enqueue_batch, enqueue_many, job
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import (
     DuplicateJobName,
@@ -18,8 +19,9 @@ from django_pgjobs.exceptions import (
     InvalidPayload,
     UnknownJob,
 )
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, JobBatch
 from django_pgjobs.states import JobStatus
+from django_pgjobs.testing import run_jobs
 from tests.app import jobs
 
 
@@ -295,3 +297,37 @@ def test_async_code_enqueues_in_the_transaction_of_the_thread_of_the_orm():
 
     assert seen.id == enqueued.id
     assert not ActiveJob.objects.exists()
+
+
+def test_a_job_is_pickled_by_name():
+    assert pickle.loads(pickle.dumps(jobs.add)) is jobs.add  # noqa: S301 - our own
+
+
+def test_concurrency_and_its_alias_may_both_be_given_if_they_agree(declare):
+    @declare(concurrency=2, at_a_time=2)
+    def export(): ...
+
+    assert [limit.concurrency for limit in export.definition.limits] == [2]
+
+
+def test_a_callback_keeps_its_inherited_tenant_if_the_members_have_none(db, declare, settings):
+    settings.PGJOBS = {"INHERIT_TENANT": True}
+
+    @declare
+    def start():
+        enqueue_batch(
+            [jobs.noop.using(tenant=0, delay="1h").prepare()], always=jobs.echo.prepare()
+        )
+
+    start.using(tenant=7).enqueue()
+    run_jobs()
+
+    assert ActiveJob.objects.get(job_name=jobs.echo.name).tenant_id == 7
+
+
+def test_a_batch_keeps_its_name_which_must_be_text(db):
+    enqueue_batch([], name="March")
+    with pytest.raises(InvalidOption, match="name"):
+        enqueue_batch([], name=None)
+
+    assert JobBatch.objects.get().name == "March"

@@ -16,6 +16,7 @@ from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.producer.options import MAX_TAGS
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from tests.app import tasks
 from tests.app.jobs import echo, noop
@@ -189,3 +190,37 @@ class TestCurrentTenant:
         settings.PGJOBS = {"CURRENT_TENANT": "nowhere.tenant"}
 
         assert [error.id for error in check_settings()] == ["pgjobs.E004"]
+
+
+def test_of_unique_jobs_only_the_next_run_inherits_tags(declare, settings):
+    settings.PGJOBS = {"INHERIT_TAGS": True}
+    children = []
+
+    @declare(unique_by=["shop", "page"])
+    def index(shop: int, page: int) -> None: ...
+
+    @declare(unique_by=["shop", "page"])
+    def crawl(shop: int, page: int) -> None:
+        children.extend(
+            [crawl.prepare(shop, page), crawl.prepare(shop, 2), index.prepare(shop, page)]
+        )
+
+    crawl.using(tags=["import"]).enqueue(7, 1)
+    run_jobs()
+
+    rows = [ActiveJob.objects.get(pk=child.id) for child in enqueue_many(children)]
+    assert [row.meta.get("tags") for row in rows] == [["import"], None, None]
+
+
+def test_inherited_tags_never_exceed_the_limit(declare, settings):
+    settings.PGJOBS = {"INHERIT_TAGS": True}
+    own = [str(number) for number in range(MAX_TAGS)]
+
+    @declare
+    def parent() -> None:
+        noop.using(tags=own, delay="1 hour").enqueue()
+
+    parent.using(tags=["import"]).enqueue()
+    run_jobs()
+
+    assert ActiveJob.objects.get().meta["tags"] == own

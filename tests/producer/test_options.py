@@ -5,9 +5,11 @@ from __future__ import annotations
 from datetime import UTC, date, datetime, timedelta, timezone
 
 import pytest
+from django.utils.timezone import override
 
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.producer.options import EnqueueOptions, aware
+from django_pgjobs.producer.options import EnqueueOptions, as_stored, aware
+from tests.app.jobs import noop
 
 NOON = datetime(2026, 7, 1, 12)
 TEXT_LIMITS = " .* 255 bytes.*NUL.* "
@@ -79,6 +81,11 @@ def test_an_option_within_its_bounds_is_accepted(changes):
         ({"queue": "q" * 10_000}, "^queue .* 63 .*'qqq"),
         ({"priority": 40_000}, "^priority .* -32767 .* 32767.* 40000"),
         ({"max_attempts": 0}, r"^max_attempts .* 10000\b.* 0\b"),
+        ({"after": 0}, r"^after .* 0\b"),
+        ({"after_ended": "7"}, "^after_ended .*'7'"),
+        ({"after": 7, "after_failed": [7]}, "only one of after"),
+        ({"batch": 0}, r"^batch .* 0\b"),
+        ({"batch": True}, "^batch .*True"),
         ({"dealy": timedelta(1)}, r"using\(\).*'dealy'.*'delay'"),
         ({"zzz": 1}, r"using\(\).*'zzz'.*queue, priority, max_attempts, delay"),
     ],
@@ -128,3 +135,15 @@ def test_a_naive_datetime_is_accepted_without_time_zone_support(settings):
 @pytest.mark.parametrize("delay", [timedelta(hours=-1), -0.5, "-5 min"])
 def test_a_negative_delay_is_no_delay(delay):
     assert EnqueueOptions().changed(delay=delay).delay == timedelta(0)
+
+
+@pytest.mark.parametrize("given", [NOON, "2026-07-01 12:00"], ids=repr)
+def test_a_local_time_is_in_the_default_time_zone_not_the_active_one(settings, given):
+    settings.USE_TZ = False
+    settings.TIME_ZONE = "Europe/Berlin"
+
+    with override("Asia/Tokyo"):
+        row = noop.using(at=given, expires=given).prepare().row
+        assert as_stored(row.scheduled_at) == NOON
+
+    assert row.scheduled_at == row.expires_at == datetime(2026, 7, 1, 10, tzinfo=UTC)

@@ -17,14 +17,14 @@ from django.core.management import CommandError, call_command
 from django.db import connections, transaction
 from django.urls import reverse
 
-from django_pgjobs import Breaker, ChunkedJob, enqueue_many
+from django_pgjobs import Breaker, ChunkedJob, Limit, enqueue_many
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.operations import purge, redrive
 from django_pgjobs.administration.privacy import sweeping
 from django_pgjobs.administration.privacy.reencryption import Reencryption, reencrypt
 from django_pgjobs.checks import check_settings
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.arguments.encryption import new_key, stored_arguments
 from django_pgjobs.exceptions import (
     OperationError,
     PayloadNotStored,
@@ -480,3 +480,58 @@ def test_an_unknown_storage_is_reported_at_the_start(settings):
     change(settings, PAYLOAD_STORAGE="jbos")
 
     assert [problem.id for problem in check_settings()] == ["pgjobs.E010"]
+
+
+def test_a_job_with_large_payload_keeps_its_arguments_in_the_row(declare):
+    @declare(large_payload=True)
+    def render(text): ...
+
+    render.enqueue(LARGE)
+
+    assert ActiveJob.objects.get().payload == {"text": LARGE}
+
+
+def test_an_argument_in_the_key_of_a_failure_hook_stays_in_the_row(declare, take):
+    @declare(on_failure=take)
+    def fetch(host, body): ...
+
+    fetch.enqueue("h" * 600, "b" * 500)
+
+    assert ActiveJob.objects.get().payload["host"] == "h" * 600
+
+
+def test_large_payload_needs_no_storage(declare, settings):
+    change(settings, PAYLOAD_STORAGE=None)
+
+    @declare(large_payload=True)
+    def render(text): ...
+
+    assert render.enqueue(LARGE).created
+
+
+def test_the_size_of_an_argument_is_measured_in_bytes(files):
+    echo.enqueue("é" * 600)
+
+    assert len(files()) == 1
+
+
+def test_the_arguments_in_the_row_can_be_read_without_the_files(take):
+    take.enqueue(number=7, text=LARGE)
+
+    assert stored_arguments(ActiveJob.objects.get(), with_files=False) == {"number": 7}
+
+
+def test_a_storage_that_renames_files_is_refused(storage, monkeypatch):
+    monkeypatch.setattr(storage, "get_available_name", lambda name, **_: f"{name}.1")
+
+    with pytest.raises(PayloadNotStored, match=r"\.json\.1"):
+        echo.enqueue(LARGE)
+
+
+def test_the_cost_of_a_limit_stays_in_the_row(declare):
+    @declare(limits=Limit("pages", per_day=9, cost="pages"))
+    def render(pages, body): ...
+
+    render.enqueue("1" * 600, "b" * 500)
+
+    assert ActiveJob.objects.get().payload["pages"] == "1" * 600

@@ -13,9 +13,11 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import TooManyJobs
 from django_pgjobs.maintenance.quotas import BacklogCounter, QuotaKeeper
 from django_pgjobs.models import ActiveJob, Quota
+from django_pgjobs.store.quotas import count_pending_jobs
 from tests import factories
 from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT
+from tests.store.rows import insert
 
 MINUTE = timedelta(minutes=1)
 
@@ -88,6 +90,64 @@ class TestPerMinute:
         assert refused.value.retry_after is None
         assert len(enqueue_many([noop.prepare()] * 10)) == 10
 
+    def test_every_job_of_repeated_bulk_inserts_counts(self, db):
+        Quota.objects.create(max_enqueue_per_minute=6)
+
+        for _ in range(3):
+            enqueue_many([noop.prepare()] * 2)
+
+        assert is_refused()
+
+    def test_the_rate_of_a_tenant_counts_all_queues_of_a_bulk_insert(self, db):
+        factories.TenantConfigFactory(tenant_id=7, max_enqueue_per_minute=1)
+
+        with pytest.raises(TooManyJobs):
+            enqueue_many(noop.using(tenant=7, queue=queue).prepare() for queue in "ab")
+
+    def test_the_quota_with_the_longest_wait_is_reported(self, db):
+        Quota.objects.create(max_enqueue_per_minute=2)
+        Quota.objects.create(queue_name="mail", max_enqueue_per_minute=1)
+        noop.enqueue()
+
+        with pytest.raises(TooManyJobs, match="'mail'") as refused:
+            enqueue_many([noop.using(queue="mail").prepare()] * 2)
+
+        assert refused.value.retry_after is None
+
+    def test_a_correction_does_not_exempt_the_other_jobs_of_its_call(self, db):
+        first, second = (noop.using(idempotency_key=key) for key in "ab")
+        enqueue_many([first.prepare(), second.prepare()])
+        Quota.objects.create(max_enqueue_per_minute=0)
+
+        for other in (noop, second):
+            with pytest.raises(TooManyJobs):
+                enqueue_many([first.using(replace=True).prepare(), other.prepare()])
+
+    def test_every_enqueue_of_a_debounced_job_counts(self, db, declare):
+        @declare(debounce=MINUTE)
+        def index() -> None: ...
+
+        Quota.objects.create(max_enqueue_per_minute=1)
+
+        assert [is_refused(index), is_refused(index)] == [False, True]
+
+    def test_a_bulk_insert_is_told_to_wait_until_all_its_jobs_fit(self, db):
+        quota, now = Quota.objects.create(max_enqueue_per_minute=2), factories.server_now()
+        # In the future, so that neither count expires during the test.
+        for minutes in (10, 60):
+            insert(
+                "enqueue_counts",
+                quota_id=quota.pk,
+                counted_at=now + minutes * MINUTE,
+                backend=0,
+                jobs=1,
+            )
+
+        with pytest.raises(TooManyJobs) as refused:
+            enqueue_many([noop.prepare()] * 2)
+
+        assert refused.value.retry_after > 30 * MINUTE
+
     def test_a_batch_leaves_nothing_when_its_callback_is_rejected(self, db):
         Quota.objects.create(max_enqueue_per_minute=2)
 
@@ -153,6 +213,14 @@ class TestPending:
         assert is_refused(noop.using(priority=4))
         assert not is_refused(noop.using(priority=5))
 
+    def test_a_new_quota_is_counted_first(self, db):
+        Quota.objects.create(max_pending_jobs=1, counted_at=factories.server_now() - MINUTE)
+        Quota.objects.create(tenant_id=7, max_pending_jobs=1)
+
+        count_pending_jobs(connections["default"], limit=1)
+
+        assert not Quota.objects.filter(counted_at=None).exists()
+
     def test_a_stale_count_rejects_nothing(self, db):
         Quota.objects.create(max_pending_jobs=0)
         count_pending()
@@ -189,3 +257,32 @@ def test_the_backlog_has_every_job_that_is_due_and_not_running(db, scope):
 
     assert is_refused(mail)
     assert is_refused(noop) is (not scope)
+
+
+def test_a_stale_backlog_rejects_nothing(db):
+    counted_at = factories.server_now() - MINUTE
+    Quota.objects.create(max_backlog=1, backlog=1, backlog_counted_at=counted_at)
+
+    assert not is_refused()
+
+
+@pytest.mark.parametrize("limit", ["max_pending_jobs", "max_backlog"])
+@pytest.mark.parametrize(("size", "fits_later"), [(2, True), (3, False)])
+def test_a_bulk_insert_needs_room_for_all_its_jobs(db, limit, size, fits_later):
+    now = factories.server_now()
+    Quota.objects.create(
+        pending_jobs=1, counted_at=now, backlog=1, backlog_counted_at=now, **{limit: 2}
+    )
+
+    with pytest.raises(TooManyJobs) as refused:
+        enqueue_many(noop.using(priority=number).prepare() for number in range(size))
+
+    assert (refused.value.retry_after is not None) is fits_later
+
+
+def test_an_emptied_queue_accepts_jobs_again(db):
+    Quota.objects.create(queue_name="default", max_backlog=1, backlog=1)
+
+    BacklogCounter().run_once(connections["default"].connection, batch_size=100)
+
+    assert not is_refused()

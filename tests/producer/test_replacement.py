@@ -17,6 +17,7 @@ from django_pgjobs.testing import advance, enqueued, make_job, run_jobs
 from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT
 from tests.store.calls import claim_jobs
+from tests.store.rows import FUTURE, select
 
 #: The real clock keeps running between the steps of a test, so seconds would be too fine.
 MINUTE = timedelta(minutes=1)
@@ -100,6 +101,32 @@ class TestDebounce:
         assert second.created
         assert (third.id, third.created) == (second.id, False)
         assert ActiveJob.objects.get(pk=first.id).payload == {"document": 7, "version": 1}
+
+    def test_the_maximum_does_not_bring_a_delayed_job_forward(self, db, index):
+        job = index.using(delay=90 * MINUTE).enqueue(7)
+
+        index.using(delay=120 * MINUTE).enqueue(7)
+
+        assert due_in(job) == 90
+
+    def test_a_full_replace_can_move_it_past_the_maximum(self, db, index, settings):
+        settings.PGJOBS = {"FULL_REPLACE": True}
+        job = index.enqueue(7)
+
+        index.using(replace=True, at=FUTURE).enqueue(7)
+
+        assert ActiveJob.objects.get(pk=job.id).scheduled_at == FUTURE
+
+    def test_find_returns_the_job_that_follows_a_started_one(self, db, index):
+        make_job(index, "running", 7)
+
+        latest = index.enqueue(7)
+
+        assert index.find(document=7).id == latest.id
+
+    def test_it_cannot_be_combined_with_if_missing(self, index):
+        with pytest.raises(InvalidOption, match="debounced"):
+            index.using(replace=True, if_missing="skip").prepare(7)
 
     def test_a_job_is_made_in_the_state_that_a_test_wants(self, db, index):
         assert make_job(index, "pending", 7).status == "pending"
@@ -273,6 +300,21 @@ class TestWhatFollows:
         advance("1m")
 
         assert [run.arguments["version"] for run in run_jobs()] == [2]
+
+    def test_a_relative_expiry_counts_from_the_new_time(self, index):
+        index.enqueue(7)
+
+        index.using(delay=30 * MINUTE, expires=MINUTE).enqueue(7)
+
+        row = ActiveJob.objects.get()
+        assert row.expires_at == row.scheduled_at + MINUTE
+
+    def test_the_new_group_is_that_of_the_tenant(self, remind):
+        job = remind.using(tenant=3, group="a").enqueue(7)
+
+        remind.using(tenant=3, group="b", replace=True).enqueue(7)
+
+        assert select("gate, job_id", "job_places") == [("group 3/b", job.id)]
 
     def test_an_expired_job_takes_no_new_arguments_with_it(self, remind):
         remind.using(expires=MINUTE).enqueue(7)

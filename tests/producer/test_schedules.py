@@ -127,3 +127,16 @@ def test_only_jobs_have_schedules():
 def test_a_misspelled_job_option_gets_a_suggestion():
     with pytest.raises(InvalidHandler, match="Did you mean 'cron'"):
         job(name="shop.report", crn="@daily")(report)
+
+
+def test_a_schedule_stores_its_expiry_and_a_priority_of_zero():
+    schedule(job(priority=5)(report), cron="@daily", priority=0, expires="1 hour")
+
+    (declared,) = registry.schedules
+    columns = declared.columns(default_timezone="UTC")
+    assert (columns["priority"], columns["expires"]) == (0, HOUR)
+
+
+def test_the_expiry_of_a_schedule_must_be_positive():
+    with pytest.raises(InvalidSchedule, match="expires"):
+        job(cron="@daily", expires=0)(report)

@@ -13,8 +13,10 @@ from django.db.models.signals import post_save
 from django.utils import timezone
 
 from django_pgjobs import enqueue_batch, enqueue_many
+from django_pgjobs.exceptions import JobAlreadyStarted
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
+from tests.app.jobs import noop
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -150,3 +152,29 @@ def test_a_handler_can_still_defer_its_own_job(declare):
     poll.enqueue()
 
     assert (len(run_jobs()), waiting()) == (1, [{}])
+
+
+def test_a_hook_that_asks_for_an_error_gets_it(declare, on_save):
+    @declare(unique_by=[])
+    def index() -> None:
+        Group.objects.create(name="edited")
+
+    on_save(lambda pk: index.using(replace=True, if_started="raise").enqueue())
+    index.enqueue()
+
+    with pytest.raises(JobAlreadyStarted):
+        run_jobs()
+
+
+def test_a_hook_can_enqueue_a_run_that_waits_for_another_job(declare, on_save):
+    @declare(unique_by=[], atomic=True)
+    def index() -> None:
+        Group.objects.create(name="edited")
+
+    request = index.using(idempotency_key="k")
+    approval = noop.using(delay="1 day").enqueue()
+    on_save(lambda pk: transaction.on_commit(request.using(after=approval).enqueue))
+    request.enqueue()
+    run_jobs()
+
+    assert ActiveJob.objects.get(job_name=index.name).status == "blocked"

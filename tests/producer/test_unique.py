@@ -15,7 +15,9 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration.operations import cancel
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.testing import advance, make_job, run_jobs
+from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.store.calls import claim_jobs, complete
 
@@ -90,6 +92,27 @@ class TestUntilFinished:
 
         assert [job.created for job in jobs] == [number < 5 for number in range(150)]
         assert ActiveJob.objects.count() == 5
+
+    def test_a_large_bulk_insert_finds_duplicates_among_jobs_without_keys(self, db, sync):
+        ids = [sync.enqueue(7).id, sync.enqueue(8).id]
+
+        jobs = enqueue_many([noop.prepare()] * COPY_FROM + [sync.prepare(7), sync.prepare(8)])
+
+        assert [job.id for job in jobs[COPY_FROM:]] == ids
+
+    def test_a_bulk_insert_finds_a_duplicate_whose_key_a_dependent_shares(self, db, sync):
+        holder = sync.enqueue(7)
+        sync.using(after=holder).enqueue(7)
+
+        other, duplicate = enqueue_many([noop.prepare(), sync.prepare(7)])
+
+        assert (other.created, duplicate.id) == (True, holder.id)
+
+    def test_callbacks_that_wait_for_different_jobs_are_both_written(self, db, sync):
+        for parent in (noop.enqueue(), noop.enqueue()):
+            enqueue_batch([sync.prepare(7)], always=sync.using(after=parent).prepare(8))
+
+        assert ActiveJob.objects.filter(payload__order=8).count() == 2
 
     def test_a_batch_waits_for_a_job_that_is_there(self, db, sync):
         holder = sync.enqueue(order=7)

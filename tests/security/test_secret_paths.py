@@ -85,3 +85,11 @@ def test_a_clone_gets_the_secret_and_never_its_mask():
     assert unchanged.is_valid()
     assert unchanged.cleaned_data["arguments"] == {"value": value}
     assert not CloneForm(job, {"arg-value": shown.replace("jane", "joe")}).is_valid()
+
+
+def test_allowed_secrets_cause_no_warning(settings, caplog):
+    settings.PGJOBS = {"SECRETS": "allow"}
+
+    echo.using(meta={"link": LINK}).enqueue(LINK)
+
+    assert "SECRETS" not in caplog.text

@@ -19,7 +19,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.definitions.attempts import tracing
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
-from tests.app.jobs import add, echo_async, fail_once, noop, snooze
+from tests.app.jobs import add, cancel, echo_async, fail_once, noop, snooze
 
 pytestmark = pytest.mark.django_db
 
@@ -143,3 +143,17 @@ def test_nothing_is_imported_unless_it_is_asked_for():
     )
 
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_a_job_that_cancels_itself_is_no_error(spans):
+    cancel.enqueue()
+    run_jobs()
+
+    assert spans()[-1].status.status_code is StatusCode.UNSET
+
+
+def test_a_traced_bulk_insert_of_one_job_keeps_its_tags_and_names_its_id(spans):
+    (job,) = enqueue_many([noop.using(tags=["import"]).prepare()])
+
+    assert spans()[0].attributes["messaging.message.id"] == str(job.id)
+    assert ActiveJob.objects.get().meta["tags"] == ["import"]
