@@ -43,9 +43,12 @@ FEATURES = (
     "celery/transport/test_sending.py",
     "management/test_enqueue.py",
     "observability/test_health.py",
+    "observability/test_http_errors.py",
     "outbox/test_publishing.py",
     "output/test_discarding.py",
+    "output/test_event_stream.py",
     "output/test_writing.py",
+    "shards/test_bulk_lookup.py",
     "shards/test_job_columns.py",
     "shards/test_replaced_workflows.py",
     "shards/test_routing.py",
@@ -53,6 +56,7 @@ FEATURES = (
     "shards/test_turns.py",
     "testing/test_assertions.py",
     "testing/test_chunks.py",
+    "testing/test_logs.py",
 )
 
 QUICK = {path for pattern in (*CORE, *FEATURES) for path in TESTS.glob(pattern)}
