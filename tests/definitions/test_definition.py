@@ -383,6 +383,13 @@ def test_invalid_uniqueness_is_rejected(rejected, options):
     assert next(iter(options)) in rejected(**options)
 
 
+def test_debounce_at_most_alone_is_not_blamed_on_the_handler(rejected):
+    message = rejected(debounce_at_most=60)
+
+    assert "requires debounce" in message
+    assert "**kwargs" not in message
+
+
 def test_a_debounced_handler_of_any_arguments_needs_unique_by(rejected):
     def collect(**options): ...
 

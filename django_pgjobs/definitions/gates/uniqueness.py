@@ -50,7 +50,7 @@ def unique_problems(options: JobDefinition) -> list[str]:
         for name, value in given.items()
         if not (isinstance(value, timedelta) and timedelta(0) < value <= LONGEST_DURATION)
     ]
-    if given and names is None:
+    if names is None and ("unique_for" in given or "debounce" in given):
         problems.append("set unique_by to the arguments to compare: the handler takes **kwargs.")
     if options.unique_for is not None and options.debounce is not None:
         problems.append("unique_for cannot be combined with debounce.")
