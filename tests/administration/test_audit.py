@@ -30,7 +30,7 @@ from django_pgjobs.administration import (
     targets,
     workers,
 )
-from django_pgjobs.administration.access.audit import record
+from django_pgjobs.administration.access.audit import audit_origin, record
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import cancellations, steps
 from django_pgjobs.models import AuditEntry
@@ -220,6 +220,42 @@ def test_an_entry_says_who_did_what_to_which_jobs_and_why(anna):
     ]
     first = AuditEntry.objects.earliest("id")
     assert (first.details, first.tenants) == ({"ids": [job.id]}, [7])
+
+
+def test_a_purge_by_filter_records_its_reason(db):
+    factories.dead_job()
+
+    list(operations.iter_purges(None, DEAD, reason="Test data."))
+
+    assert entries() == [("the system", "purge jobs", "", 1, "Test data.")]
+
+
+def test_running_a_job_again_is_logged_as_a_stop_and_a_redrive(db):
+    operations.force_stop(None, factories.running_job().pk, run_again=True, reason="Hung.")
+
+    assert entries() == [
+        ("the system", action, "", 1, "Hung.") for action in ("force stop job", "redrive jobs")
+    ]
+
+
+def test_the_entry_of_an_enqueue_says_if_it_was_a_duplicate(db):
+    for _ in range(2):
+        enqueueing.enqueue_job(None, noop, {}, idempotency_key="k")
+
+    assert [row.details["created"] for row in AuditEntry.objects.order_by("id")] == [True, False]
+
+
+def test_an_entry_counts_all_jobs_and_lists_the_first_thousand(db):
+    entry = record(None, "cancel jobs", ids=range(1_001))
+
+    assert (entry.jobs, entry.details["ids"]) == (1_001, list(range(1_000)))
+
+
+def test_an_origin_applies_only_inside_its_block(db):
+    with audit_origin("outer"):
+        with audit_origin("inner"):
+            assert record(None, "pause queue").origin == "inner"
+        assert record(None, "pause queue").origin == "outer"
 
 
 def test_a_configuration_change_in_the_admin_is_logged(anna, client):

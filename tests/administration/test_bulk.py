@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 
 import pytest
 from django.contrib.auth import get_user_model
@@ -10,6 +11,7 @@ from django.contrib.auth import get_user_model
 from django_pgjobs.administration import filters, operations
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import Cancellation, Redrive
+from django_pgjobs.administration.operations.moves import iter_moves
 from django_pgjobs.administration.operations.selection import throttled
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -147,6 +149,29 @@ def test_a_redrive_wakes_an_idle_worker(tables, connect):
     assert [n.channel for n in listener.notifies(timeout=5, stop_after=1)] == ["channel_a"]
 
 
+def test_cancelled_jobs_can_be_selected_by_fingerprint():
+    expired, _ = (factories.cancelled_job(fingerprint=one) for one in ("expired", None))
+
+    assert redrive(status="cancelled", fingerprint="expired").redriven == [expired.id]
+
+
+@pytest.mark.parametrize(("rate", "size"), [(0.1, 1), (2, 2)])
+def test_a_throttled_redrive_starts_with_the_jobs_of_one_second(rate, size):
+    jobs = [factories.dead_job(attempt=1) for _ in range(3)]
+
+    parts = operations.iter_redrives(None, UnsuccessfulFilter(all=True), rate=rate)
+
+    assert next(parts).redriven == ids(jobs[:size])
+
+
+def test_with_a_batch_size_each_batch_has_its_own_result():
+    first, second = (factories.dead_job(attempt=1).id for _ in range(2))
+
+    parts = operations.redrive_matching(None, UnsuccessfulFilter(all=True), batch_size=1)
+
+    assert [part.redriven for part in parts] == [[first], [second]]
+
+
 def test_counting_changes_nothing(small_parts):
     for _ in range(7):
         factories.dead_job(job_name="a")
@@ -165,6 +190,7 @@ def test_counting_changes_nothing(small_parts):
         ({"job": "a"}, {"job_name": "a"}, {"job_name": "b"}),
         ({"queue": "a"}, {"queue_name": "a"}, {"queue_name": "b"}),
         ({"tenant": 3}, {"tenant_id": 3}, {"tenant_id": 0}),
+        ({"batch": 1}, {"batch_id": 1}, {"batch_id": 2}),
         ({"status": "blocked"}, {"status": "blocked"}, {}),
     ],
     ids=str,
@@ -191,7 +217,7 @@ def test_the_time_filters_of_a_cancellation_use_the_enqueue_time():
     now = factories.server_now()
     old, new = (factories.pending_job(created_at=now - hours * HOUR) for hours in (3, 1))
 
-    assert cancel(until=now - 2 * HOUR).cancelled == [old.id]
+    assert cancel(until=now - HOUR).cancelled == [old.id]
     assert cancel(since=now - HOUR).cancelled == [new.id]
 
 
@@ -242,6 +268,8 @@ def test_the_permission_is_checked_before_iteration(act, wanted):
         (UnfinishedFilter, {"queue": "a\x00"}, r"queue .*255.* 'a\\x00'"),
         (UnfinishedFilter, {"tenant": "3"}, "tenant .* '3'"),
         (UnfinishedFilter, {"tenant": 2**63}, f"tenant .* {2**63}"),
+        (UnfinishedFilter, {"batch": "3"}, "batch .* '3'"),
+        (UnfinishedFilter, {"all": "no"}, "all .* 'no'"),
         (UnfinishedFilter, {"status": "dead"}, "status .* blocked, failed, pending.* 'dead'"),
         (UnsuccessfulFilter, {"status": "pending"}, "status .* cancelled, dead.* 'pending'"),
         (UnsuccessfulFilter, {"status": None}, "status .* cancelled, dead.* None"),
@@ -254,6 +282,22 @@ def test_the_permission_is_checked_before_iteration(act, wanted):
 def test_an_invalid_filter_is_rejected(kind, values, message):
     with pytest.raises(OperationError, match=f"^{message}"):
         kind(**values)
+
+
+@pytest.mark.parametrize(
+    ("action", "wanted"),
+    [
+        (operations.iter_cancellations, UnfinishedFilter()),
+        (operations.iter_purges, UnfinishedFilter()),
+        (partial(iter_moves, queue="other"), UnfinishedFilter()),
+        (operations.iter_redrives, UnsuccessfulFilter(status="cancelled")),
+    ],
+)
+def test_a_filter_without_a_condition_is_rejected(settings, action, wanted):
+    settings.PGJOBS = {"REQUIRE_SELECTION": True}
+
+    with pytest.raises(OperationError, match="all=True"):
+        action(None, wanted)
 
 
 # Throttling

@@ -17,10 +17,10 @@ from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.bulk_actions import BulkActor
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.redrives import Ends
+from django_pgjobs.store.redrives import Ends, count_redrive_outcomes
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
-from tests.store.rows import FUTURE
+from tests.store.rows import FUTURE, PAST
 
 SECOND = timedelta(seconds=1)
 
@@ -62,6 +62,7 @@ def test_each_job_is_processed_once_and_later_jobs_are_not(small_batches):
     assert (request.act, request.jobs, request.reason) == ("redrive jobs", 7, "Fixed.")
     assert sorted(i for entry in batches for i in entry.details["ids"]) == dead
     assert {entry.part_of for entry in batches} == {request.pk}
+    assert {(entry.actor, entry.reason) for entry in batches} == {(request.actor, "Fixed.")}
 
 
 @pytest.mark.django_db
@@ -108,6 +109,7 @@ class _Broken:
 
 @pytest.mark.slow
 @pytest.mark.django_db
+@pytest.mark.essential
 def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
     for _ in range(8):
         factories.dead_job()
@@ -126,6 +128,7 @@ def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
 
 @pytest.mark.slow
 @pytest.mark.django_db
+@pytest.mark.essential
 def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
     for _ in range(8):
         factories.dead_job(max_attempts=1)
@@ -136,6 +139,7 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
     end(connection, job, error_class="E", error_message="e")
 
     assert work_through(act).stopped == {"dead": 1, "of": 5}
+    assert BulkAct.objects.get().ended_at is not None
     assert ActiveJob.objects.count() == 4
 
 
@@ -147,6 +151,9 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
         (Pace(rate=10), Ends(), 0, 3600, Batch(20)),
         (Pace(rate=0.5), Ends(), 0, 1, Batch(0, credit=SECOND)),
         (Pace(rate=0.5), Ends(), 0, 3600, Batch(1)),
+        (Pace(rate=5_000), Ends(), 0, 1, Batch(1_000)),
+        (Pace(trial=5), Ends(unfinished=4), 4, 9, Batch(0)),
+        (Pace(trial=5), Ends(completed=5, dead=1), 6, 9, Batch(1_000)),
         (Pace(trial=5), Ends(), 0, 0, Batch(5)),
         (Pace(trial=5), Ends(completed=4, unfinished=1), 5, 9, Batch(0)),
         (Pace(trial=5), Ends(completed=5), 5, 9, Batch(1_000)),
@@ -199,6 +206,83 @@ def test_chosen_jobs_are_deleted_with_their_attempts_unless_running(connection):
     assert ActiveJob.objects.get().pk == running.pk
     assert not CompletedJob.objects.exists()
     assert not ActiveJob.objects.history_of(failed.pk)
+
+
+def test_a_bulk_action_keeps_to_its_rate(db):
+    factories.pending_jobs(2)
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=2, pace=Pace(rate=1 / 3600))
+    BulkAct.objects.update(stepped_at=PAST)
+
+    assert work_through(act).done == 1
+
+
+def test_the_time_that_a_batch_has_not_used_counts_toward_the_next(db):
+    factories.pending_job()
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=1, pace=Pace(rate=1.25))
+    BulkAct.objects.update(stepped_at=PAST)
+
+    ended = work_through(act)
+
+    # A burst is worth two and a half jobs.
+    assert ended.ended_at - ended.stepped_at == 0.4 * SECOND
+
+
+def test_the_failures_of_all_batches_count_toward_the_tolerance(db, monkeypatch):
+    monkeypatch.setattr(pace, "BATCH", 5)
+    factories.CompletedJobFactory.create_batch(11, status=JobStatus.DEAD)
+    act = redrive(pace=Pace(tolerance=1))
+    for _ in range(2):
+        bulk.work_on(act.pk)
+    ActiveJob.objects.update(attempt=1)
+
+    assert work_through(act).stopped == {"failed": 10, "of": 10}
+
+
+def test_a_cancelled_trial_job_counts_as_dead(db):
+    job = factories.cancelled_job()
+
+    assert count_redrive_outcomes(connections["default"], [job.pk], since=PAST).dead == 1
+
+
+def test_a_cancellation_does_not_count_its_own_jobs_as_failures(db):
+    factories.pending_jobs(2)
+
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=2, pace=Pace(trial=1))
+
+    assert work_through(act).done == 2
+
+
+def test_a_redrive_keeps_an_earlier_end_time(db):
+    old = factories.dead_job(completed_at=factories.server_now() - 60 * SECOND)
+    factories.dead_job()
+
+    work_through(redrive(old.completed_at + SECOND))
+
+    assert ActiveJob.objects.get().pk == old.pk
+
+
+def test_a_job_that_is_enqueued_after_the_request_is_not_cancelled(db):
+    factories.pending_job()
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=1)
+    later = factories.pending_job()
+
+    work_through(act)
+
+    assert ActiveJob.objects.get() == later
+
+
+def test_each_skipped_job_is_counted_once(db, small_batches):
+    ids = tuple(factories.completed_job().pk for _ in range(3))
+
+    assert work_through(bulk.ask(None, "cancel", ChosenJobs(ids), total=3)).skipped == 3
+
+
+def test_stopping_a_bulk_action_leaves_the_others_running(db):
+    stopped, other = (bulk.ask(None, "cancel", UnfinishedFilter(), total=1) for _ in range(2))
+
+    bulk.stop(None, stopped.pk)
+
+    assert BulkAct.objects.get(ended_at=None) == other
 
 
 def test_maintenance_processes_a_bulk_action(tables, connection):

@@ -8,11 +8,12 @@ import pytest
 
 from django_pgjobs.administration.operations.cloning import clone
 from django_pgjobs.administration.operations.erasure import erase
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.operations import Person
 from django_pgjobs.outbox import publish
-from tests.app.jobs import noop
+from tests.app.jobs import echo, noop, pay
 
 pytestmark = pytest.mark.django_db
 
@@ -68,3 +69,34 @@ def test_an_erased_job_is_cloned_only_with_new_arguments(book):
     with pytest.raises(OperationError, match=rf"{job.id}\b.*erased"):
         clone(None, job.id)
     assert row_of(clone(None, job.id, {"account": 8})).payload == {"account": 8}
+
+
+def test_empty_arguments_replace_the_original_ones():
+    job = echo.enqueue(1)
+
+    assert row_of(clone(None, job.id, {})).payload == {}
+    assert AuditEntry.objects.get().details["of"] == job.id
+
+
+def test_a_duplicate_is_not_logged_as_a_clone(declare):
+    @declare(unique_by=())
+    def rebuild() -> None: ...
+
+    assert not clone(None, rebuild.enqueue().id).created
+    assert not AuditEntry.objects.exists()
+
+
+def test_an_unknown_job_or_argument_is_an_error():
+    with pytest.raises(OperationError, match=str(2**62)):
+        clone(None, 2**62)
+    with pytest.raises(OperationError, match="typo"):
+        clone(None, noop.enqueue().id, {"typo": 1})
+
+
+def test_a_job_is_not_cloned_without_its_encryption_key(settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    job = pay.enqueue(1, iban="AT61")
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+
+    with pytest.raises(OperationError, match="key"):
+        clone(None, job.id)

@@ -190,6 +190,35 @@ def test_tenants_can_have_schedules_with_the_same_name():
     assert row(tenant_id=2).timezone == "Asia/Tokyo"
 
 
+def test_a_change_leaves_the_other_schedules_alone():
+    synchronize(code(daily={}, other={}))
+
+    synchronize(code(daily={"cron": "0 7 * * *"}, other={}))
+
+    assert row("other").cron_expression == "0 6 * * *"
+
+
+def test_a_users_schedule_with_the_same_name_in_another_tenant_is_not_removed():
+    factories.CronScheduleFactory(name="daily", tenant_id=7)
+
+    assert synchronize(code(daily={})).removed == []
+
+
+def test_a_removed_schedule_loses_its_queued_tick():
+    synchronize(code(daily={}))
+    CronSchedule.objects.update(queued_slot_at=factories.server_now())
+
+    synchronize(code())
+
+    assert row().queued_slot_at is None
+
+
+def test_arguments_can_be_as_large_as_the_limit(settings):
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 33}
+
+    assert synchronize(code(daily={"arguments": {"kind": "x" * 22}})).created == ["daily"]
+
+
 def test_oversized_arguments_are_rejected(settings):
     settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 30}
 

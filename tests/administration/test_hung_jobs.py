@@ -8,14 +8,14 @@ from datetime import timedelta
 import psycopg
 import pytest
 from django.contrib.auth.models import User
-from django.db import transaction
+from django.db import connections, transaction
 
 from django_pgjobs import operations, signals
 from django_pgjobs.administration.inspections import start_inspection
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.inspections import encode_inspection, inspection_of
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.store.finish import find_force_stopped
 from django_pgjobs.store.hung_jobs import report_inspection
 from django_pgjobs.store.monitoring.jobs import comment_of
@@ -181,6 +181,22 @@ def test_a_worker_reports_only_on_the_jobs_that_are_inspected(connection):
 
     assert calls.check(connection, *jobs) == {inspected.id: True}
     assert [calls.renew(connection, job).is_inspected for job in jobs] == [False, False, True]
+
+
+def test_an_inspection_returns_the_stack_and_a_force_stop_keeps_it(connection):
+    job = factories.running_job()
+
+    def answer(execute, sql, *arguments):
+        result = execute(sql, *arguments)
+        if "request_inspection" in sql:
+            report(connection, job, "line")
+        return result
+
+    with connections["default"].execute_wrapper(answer):
+        assert operations.inspect_job(job).stack == "stack"
+    operations.force_stop(job)
+
+    assert JobAttempt.objects.get().traceback == "stack"
 
 
 def test_an_inspection_belongs_to_one_attempt(connection):

@@ -47,7 +47,7 @@ def test_a_pause_holds_earlier_and_later_jobs_of_all_queues_and_no_others():
 
 def test_only_a_change_is_reported_and_logged():
     assert [operations.pause_job(noop, reason=why) for why in "ab"] == [True, False]
-    assert JobPause.objects.get().pause_reason == "a"
+    assert JobPause.objects.values_list("pause_reason", "paused_by").get() == ("a", "the system")
     assert [operations.resume_job(noop) for _ in range(2)] == [True, False]
     assert [entry.act for entry in AuditEntry.objects.order_by("pk")] == [
         "pause job",
@@ -66,6 +66,17 @@ def test_former_names_are_paused_too(declare):
     assert run_jobs() == []
     operations.resume_job("new")
     assert len(run_jobs()) == 2
+
+
+def test_resuming_ends_a_pause_from_before_a_rename_and_no_other(declare):
+    for name in ("old", "other"):
+        operations.pause_job(name)
+
+    @declare(name="new", former_names=["old"])
+    def new(): ...
+
+    assert operations.resume_job(new)
+    assert JobPause.objects.get().job_name == "other"
 
 
 def test_a_probe_of_a_breaker_is_paused_too(connection):

@@ -21,10 +21,11 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, QueueConfig
 from django_pgjobs.models.steps import JobStep
+from django_pgjobs.schema.gate_names import SUPERSEDED
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.acceptance.jobs import quick
-from tests.app.jobs import add, collect, echo, noop, pay
+from tests.app.jobs import add, collect, echo, noop, pay, snooze
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -154,6 +155,7 @@ def test_tags_and_the_order_of_keys_survive(declare):
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_groups_batches_and_dependencies_still_hold():
     head, tail = (echo.using(group="g").enqueue(n) for n in (1, 2))
     child = echo.using(after=tail, priority=9).enqueue(3)
@@ -267,6 +269,78 @@ def test_a_job_that_must_not_run_twice_gets_one_more_attempt(declare, declared, 
     operations.move([job.id for job in jobs], job=declare(max_attempts=declared)(first))
 
     assert [row(job).max_attempts for job in jobs] == expected
+
+
+def test_a_job_that_already_has_the_name_is_skipped():
+    job = echo.enqueue()
+
+    assert operations.move(job, job=echo).skipped == [job.id]
+
+
+def test_a_superseded_job_is_not_renamed():
+    job = factories.pending_job(status="blocked", held_by=SUPERSEDED)
+
+    assert operations.move(job, job=echo).refused == [(job.id, renaming.SUPERSEDED)]
+
+
+def test_a_job_that_waits_for_a_batch_cannot_become_unique(declare):
+    job = echo.using(after=enqueue_batch([noop.prepare()])).enqueue()
+
+    done = operations.move(job, job=declare(unique_by="value")(first))
+
+    assert done.refused == [(job.id, renaming.SHARED_KEY)]
+
+
+def test_old_arguments_are_upcast_before_the_rename(declare):
+    declare(name="old", payload_version=2, upcast=lambda old, version: {"value": old["n"]})(first)
+    job = factories.pending_job(job_name="old", payload={"n": 3})
+
+    operations.move(job, job=echo)
+
+    assert (row(job).payload, row(job).payload_version) == ({"value": 3}, 1)
+
+
+def test_a_renamed_job_keeps_nothing_from_its_old_limits_and_breaker():
+    job = factories.pending_job(is_probe=True, held_cost=5, meta={"prepaid": {"bank": 5}})
+
+    operations.move(job, job=echo)
+
+    assert (row(job).is_probe, row(job).held_cost, row(job).meta) == (False, None, {})
+
+
+def test_a_default_of_one_attempt_applies_to_a_renamed_job(settings):
+    settings.PGJOBS = {"DEFAULT_MAX_ATTEMPTS": 1}
+    job = factories.pending_job(max_attempts=5)
+
+    operations.move(job, job=echo)
+
+    assert row(job).max_attempts == 1
+
+
+def test_a_move_does_not_shorten_a_snooze():
+    job = snooze.enqueue(3600)
+    run_jobs()
+    due = row(job).scheduled_at
+
+    operations.move(job, queue="b")
+
+    assert row(job).scheduled_at == due
+
+
+def test_a_limit_that_opened_in_the_meantime_is_checked_again():
+    job = factories.pending_job(status="blocked", held_by="limit bank")
+
+    operations.move(job, queue="b")
+
+    assert row(job).status == "pending"
+
+
+def test_a_bulk_action_can_rename_jobs():
+    job, wanted = noop.enqueue(), operations.UnfinishedFilter(all=True)
+
+    bulk.work_on(operations.start_bulk_action("move", wanted, job=echo))
+
+    assert row(job).job_name == echo.name
 
 
 def test_arguments_without_their_key_are_refused(settings):

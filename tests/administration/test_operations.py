@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 from django.contrib.auth import get_user_model
 from django.contrib.auth.models import Permission
 
+from django_pgjobs import signals
 from django_pgjobs.administration import operations
+from django_pgjobs.administration.operations import limits, mutes, queues
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, QueueConfig
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, Limit, QueueConfig
+from django_pgjobs.models.internal import MutedError
 from tests import factories
-from tests.store import calls
+from tests.store import calls, rows
 
 pytestmark = pytest.mark.django_db
 
@@ -107,6 +112,36 @@ def test_an_invalid_reason_is_rejected(connection, reason):
     assert ActiveJob.objects.filter(pk=job.id).exists()
 
 
+def test_a_repeated_id_is_reported_once():
+    assert operations.cancel(None, [2**62, 2**62]).skipped == [2**62]
+
+
+def test_a_cancellation_is_signaled_only_at_the_commit(django_capture_on_commit_callbacks):
+    job, sent = factories.pending_job(), []
+
+    def receive(job_ids, **kwargs):
+        sent.extend(job_ids)
+
+    signals.jobs_cancelled.connect(receive)
+    try:
+        with django_capture_on_commit_callbacks(execute=True):
+            operations.cancel(None, [job.id])
+            assert sent == []
+    finally:
+        signals.jobs_cancelled.disconnect(receive)
+
+    assert sent == [job.id]
+
+
+@pytest.mark.parametrize(
+    ("reason", "kept"), [(None, ""), ("€" * 3_334, "€" * 3_333)], ids=["none", "long"]
+)
+def test_a_missing_or_long_reason_does_not_prevent_a_cancellation(reason, kept):
+    operations.cancel(None, [factories.pending_job().id], reason=reason)
+
+    assert AuditEntry.objects.get().reason == kept
+
+
 def test_redrive_reports_a_result_for_every_id():
     dead, completed = factories.dead_job(), factories.completed_job()
     taken = factories.dead_job(idempotency_key="k")
@@ -144,3 +179,43 @@ def test_an_invalid_queue_name_is_rejected():
     for act in (operations.pause, operations.resume):
         with pytest.raises(OperationError, match="1 to 63"):
             act(None, "no such\0queue!")
+
+
+def test_a_pause_and_its_end_apply_to_one_queue():
+    factories.QueueConfigFactory(queue_name="open")
+    factories.PausedQueueFactory(queue_name="closed")
+    others = QueueConfig.objects.exclude(pk="mail").order_by("pk").values_list("paused", flat=True)
+    mail = QueueConfig.objects.filter(pk="mail").values_list("pause_reason", "paused_until")
+
+    operations.pause(None, "mail", reason="Outage", until=rows.FUTURE)
+    assert mail.get() == ("Outage", rows.FUTURE)
+    operations.resume(None, "mail")
+
+    assert (mail.get(), list(others)) == (("", None), [True, False])
+
+
+def test_a_target_is_from_a_millisecond_to_a_thousand_years():
+    queues.set_target(None, "mail", timedelta(milliseconds=1))
+
+    for target in (timedelta(microseconds=999), timedelta(days=365_001)):
+        with pytest.raises(OperationError, match="target"):
+            queues.set_target(None, "mail", target)
+
+
+def test_an_override_applies_to_one_limit():
+    for name in ("bank", "shop"):
+        factories.LimitFactory(name=name)
+        rows.add_use(f"exhausted {name}")
+
+    limits.override_limit(None, "bank", "", concurrency=5, resume=True)
+
+    assert dict(Limit.objects.values_list("pk", "at_a_time_override")) == {"bank": 5, "shop": None}
+    assert rows.select("gate", "limit_uses") == ["exhausted shop"]
+
+
+def test_a_mute_remembers_its_user_and_release(user, settings):
+    settings.PGJOBS = {"RELEASE": "v7"}
+
+    mutes.mute(allow(user, mutes.MUTE_ERROR), "ab12")
+
+    assert MutedError.objects.values_list("muted_by", "release").get() == ("ada", "v7")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from datetime import timedelta
 from io import StringIO
 
@@ -12,17 +13,22 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import job, operations
+from django_pgjobs.administration import filters
 from django_pgjobs.administration.bulk import KINDS, previews
+from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import forecasts
 from django_pgjobs.administration.operations.selection import find_batches
 from django_pgjobs.administration.renaming import DUPLICATE
+from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.operations import UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.admin.conftest import url
 from tests.app.jobs import noop
+from tests.store import rows
 
 pytestmark = pytest.mark.usefixtures("db")
 
@@ -147,6 +153,98 @@ def test_a_preview_says_when_it_ran_out_of_time(monkeypatch):
     seen = operations.preview_bulk_action(UnsuccessfulFilter(status="cancelled"))
 
     assert (seen.count, seen.is_checked) == (2, False)
+
+
+@pytest.mark.parametrize(
+    ("action", "reason"), [("cancel", forecasts.FINISHED), ("purge", forecasts.RUNNING)]
+)
+def test_a_preview_of_chosen_jobs_says_why_one_is_skipped(action, reason):
+    chosen = ChosenJobs((factories.completed_job().id, factories.running_job().id))
+
+    assert previews.preview(None, chosen, action).skipped == {reason: 1}
+
+
+def test_a_preview_counts_the_hooks_that_a_cancellation_enqueues():
+    hook = DeclaredHook(job_name="hooked", hook_name="hook", queue="default")
+    declare_hooks(django_connection, [hook])
+    for name in ("hooked", "other"):
+        factories.pending_job(job_name=name)
+
+    assert operations.preview_bulk_action(UnfinishedFilter()).notes == {forecasts.STARTS_HOOK: 1}
+
+
+@pytest.mark.parametrize(
+    ("create", "wanted"),
+    [
+        (factories.pending_job, UnfinishedFilter()),
+        (factories.cancelled_job, UnsuccessfulFilter(status="cancelled")),
+    ],
+)
+def test_a_count_says_when_it_was_cut_off(monkeypatch, create, wanted):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 1)
+    monkeypatch.setattr(previews, "COUNT_AT_MOST", 2)
+    monkeypatch.setattr(previews, "_SECONDS", 3600)
+    for tenant in range(3):
+        create(tenant_id=tenant)
+
+    seen = previews.count_jobs(None, wanted)
+
+    assert (seen.count, seen.tenants, seen.is_complete) == (2, 2, False)
+    assert not previews.Preview.sum([seen, replace(seen, is_complete=True)]).is_complete
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_interrupted"),
+    [
+        ({}, False),
+        ({"started_at": rows.PAST}, True),
+        ({"started_at": rows.PAST, "fingerprint": "expired"}, False),
+        ({"started_at": rows.PAST, "status": "dead"}, False),
+        ({"error_class": "django_pgjobs.exceptions.JobTimeout", "status": "dead"}, True),
+        ({"generation": 1}, False),
+        ({"generation": 1, "claims": 1}, True),
+    ],
+)
+def test_a_redrive_warns_of_a_handler_that_may_have_done_its_work(fields, is_interrupted):
+    ended = CompletedJob(**{"status": "cancelled", "generation": 0, "claims": 0, **fields})
+
+    assert forecasts.was_interrupted(ended) is is_interrupted
+
+
+def redrive_notes(*jobs):
+    return dict(forecasts.plan_redrive([rows.ids(jobs)])[1])
+
+
+def test_a_redrive_warns_only_of_fallbacks_that_have_started():
+    batch = rows.add_batch()
+    single, member, other = (factories.cancelled_job(batch_id=one) for one in (None, batch, None))
+    rows.add_dependency(factories.completed_job().id, single.id, "failure")
+    rows.add_dependency(factories.completed_job().id, batch, "failure", is_batch=True)
+    rows.add_dependency(factories.completed_job().id, other.id, "success")
+    rows.add_dependency(factories.pending_job().id, other.id, "failure")
+
+    notes = redrive_notes(single, member, other)
+
+    assert notes == dict.fromkeys([single.id, member.id], forecasts.FALLBACK_RAN)
+
+
+def test_a_running_fallback_is_foreseen():
+    rows.add_dependency(factories.running_job().id, factories.dead_job().id, "failure")
+
+    seen = operations.preview_bulk_action(UnsuccessfulFilter())
+
+    assert (seen.skipped, seen.exceptions) == ({forecasts.BUSY_FALLBACK: 1}, 1)
+
+
+def test_a_preview_says_what_becomes_of_dependents():
+    parent = noop.enqueue()
+    child, manual = (noop.using(after=parent).enqueue() for _ in range(2))
+    operations.cancel([manual, parent])
+    run_jobs()
+
+    assert redrive_notes(parent) == {child.id: forecasts.DEPENDENT}
+    assert redrive_notes(manual) == {manual.id: forecasts.CANCELLED_AGAIN}
+    assert previews.preview(None, ChosenJobs((child.id,)), "cancel").affected == 1
 
 
 def why(made):

@@ -12,15 +12,17 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import JobContext, enqueue_batch, operations, signals
-from django_pgjobs.administration.operations import iter_redrives
+from django_pgjobs.administration.operations import iter_redrives, redrives
 from django_pgjobs.definitions.attempts.context import parents_of
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
-from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.store.administer import keep_cancelled
 from django_pgjobs.store.gates.dependencies import find_busy_fallbacks
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from django_pgjobs.testing import run_jobs
+from tests import factories
 from tests.app.jobs import noop
+from tests.store.rows import select
 from tests.worker.test_dependencies import die, fate, held, ids
 from tests.worker.turns import Turns, registry_of
 
@@ -78,6 +80,16 @@ class TestTimes:
 
         assert (worker.drain(), times.get()) == ([], before)
 
+    def test_a_dependent_that_is_due_keeps_its_expiry(self, worker):
+        approval = noop.enqueue()
+        payment = noop.using(after=approval, expires=HOUR).enqueue()
+        expires_at = ActiveJob.objects.get(pk=payment.id).expires_at
+        die(worker, *worker.begin())
+
+        operations.redrive(approval)
+
+        assert ActiveJob.objects.get(pk=payment.id).expires_at == expires_at
+
     def test_a_job_that_was_backing_off_runs_now(self, worker):
         job = noop.enqueue()
         worker.fail(*worker.begin(), delay=HOUR)
@@ -86,6 +98,50 @@ class TestTimes:
         operations.redrive(job)
 
         assert ids(worker.drain()) == [job.id]
+
+
+def test_a_dependent_rejoins_its_group(worker):
+    approval = noop.enqueue()
+    payment = noop.using(after=approval, group="g").enqueue()
+    die(worker, *worker.begin())
+
+    operations.redrive(approval)
+
+    assert select("job_id", "job_places") == [payment.id]
+
+
+def test_the_callers_lock_timeout_is_restored(db):
+    factories.query_value("SELECT set_config('lock_timeout', '77s', true)")
+
+    operations.redrive(factories.cancelled_job())
+
+    assert factories.query_value("SHOW lock_timeout") == "77s"
+
+
+class TestKeys:
+    def test_an_uncommitted_duplicate_holds_back_only_its_own_job(self, connection, monkeypatch):
+        monkeypatch.setattr(redrives, "_LOCK_TIMEOUT", "50ms")
+        taken, free = (factories.cancelled_job(idempotency_key=key).id for key in "ab")
+
+        with connection.transaction():
+            connection.execute("SELECT pgjobs_enqueue('tests.noop', idempotency_key => 'a')")
+            done = operations.redrive([taken, free])
+
+        assert (done.redriven, done.skipped) == ([free], [taken])
+
+    def test_a_key_is_also_taken_under_a_former_name(self, db, declare):
+        @declare(name="new", former_names=["old"])
+        def new() -> None: ...
+
+        job = factories.cancelled_job(job_name="old", idempotency_key="k")
+        new.using(idempotency_key="k").enqueue()
+
+        assert operations.redrive(job).conflicting == [job.id]
+
+    def test_each_tenant_has_its_own_keys(self, db):
+        jobs = [factories.cancelled_job(tenant_id=one, idempotency_key="k") for one in (7, 8)]
+
+        assert operations.redrive(jobs).redriven == ids(jobs)
 
 
 class TestUniqueFor:
@@ -195,6 +251,10 @@ class TestReports:
         total = operations.Redrive.sum(map(operations.redrive, (approval, payment)))
 
         assert (total.dependents, total.skipped) == ([payment.id], [])
+        assert AuditEntry.objects.get().details["ids"] == [approval.id, payment.id]
+
+    def test_a_result_can_be_created_without_dependents(self):
+        assert operations.Redrive([1], [2], [3]) == operations.Redrive([1], [], [2], [3])
 
 
 class TestCancellingADependent:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -50,12 +50,30 @@ def test_without_a_time_a_job_can_start_immediately(db, make):
     assert state(job) == ("pending", None)
 
 
-def test_a_retrying_job_keeps_its_status(db):
-    job = factories.failed_job()
+@pytest.mark.parametrize("status", ["failed", "retryable"])
+def test_a_retrying_job_keeps_its_status(db, status):
+    job = factories.waiting_job(status, due_in=HOUR)
 
     reschedule(None, [job.id], delay=HOUR)
 
-    assert state(job) == ("failed", None)
+    assert state(job) == (status, None)
+
+
+def test_a_rescheduled_job_is_in_the_newest_epoch(db):
+    job = factories.pending_job(epoch=0)
+
+    reschedule(None, [job.id])
+
+    assert ActiveJob.objects.get().epoch == factories.newest_epoch(job.status)
+
+
+def test_a_naive_time_is_in_the_default_time_zone(db, settings):
+    settings.TIME_ZONE = "Asia/Tokyo"
+
+    with pytest.warns(RuntimeWarning, match="naive"):
+        reschedule(None, [factories.pending_job().id], at=datetime(2100, 1, 1, 9))
+
+    assert ActiveJob.objects.get().scheduled_at == datetime(2100, 1, 1, tzinfo=UTC)
 
 
 def test_a_blocked_job_stays_blocked_unless_the_new_time_is_in_the_future(db):

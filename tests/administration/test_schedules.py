@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from django.db import connection
 
+from django_pgjobs.administration.cron.schedule_warnings import find_warnings, warnings_of
 from django_pgjobs.administration.schedules import (
     pause_schedule,
     put_schedule,
@@ -21,10 +22,11 @@ from django_pgjobs.exceptions import (
     ScheduleNotFound,
     UnknownJob,
 )
-from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule
 from django_pgjobs.store.monitoring.lists import list_runs
 from tests import factories
 from tests.app.jobs import add, send
+from tests.store.rows import PAST
 
 pytestmark = pytest.mark.django_db
 
@@ -54,8 +56,9 @@ def test_each_action_needs_its_permission():
     for act in ACTS.values():
         with pytest.raises(PermissionRequired):
             act(user("change_cronschedule"), schedule.pk)
-    with pytest.raises(PermissionRequired):
-        put_schedule(allowed, add, name="sum", cron="@daily", arguments={"left": 1})
+    for actor in (allowed, user("change_cronschedule")):
+        with pytest.raises(PermissionRequired):
+            put_schedule(actor, add, name="sum", cron="@daily", arguments={"left": 1})
 
     assert pause_schedule(allowed, schedule.pk)
     assert resume_schedule(allowed, schedule.pk)
@@ -66,6 +69,17 @@ def test_each_action_needs_its_permission():
 def test_an_unknown_schedule_raises(act):
     with pytest.raises(ScheduleNotFound, match="77"):
         act(None, 77)
+
+
+@pytest.mark.parametrize("act", ACTS.values(), ids=ACTS)
+def test_other_schedules_are_left_alone(act):
+    chosen, other = (old_schedule(enabled=act is not resume_schedule) for _ in range(2))
+    others = CronSchedule.objects.filter(pk=other.pk).values()
+    before = others.get()
+
+    assert act(None, chosen.pk)
+
+    assert others.get() == before
 
 
 class TestPause:
@@ -110,6 +124,7 @@ class TestRun:
         schedule.refresh_from_db()
         assert schedule.last_job_id == job_id
         assert schedule.last_slot_at is None
+        assert schedule.last_run_at is not None
         (record,) = list_runs(connection, [schedule.pk], limit=5)
         assert (record.kind, record.job_id) == ("manual", job_id)
 
@@ -205,3 +220,36 @@ class TestPut:
 
         with pytest.raises(OperationError, match=r"declared .*'project'"):
             self.put()
+
+    def test_a_change_applies_to_one_schedule_and_is_logged_once(self):
+        other = factories.CronScheduleFactory()
+
+        for cron in ("0 6 * * *", "0 7 * * *", "0 7 * * *"):
+            self.put(cron=cron)
+
+        assert CronSchedule.objects.get(pk=other.pk).cron_expression == other.cron_expression
+        assert AuditEntry.objects.count() == 2
+
+    def test_the_schedules_own_options_are_stored(self):
+        row = self.put(queue="night", priority=3, max_attempts=2)
+
+        assert (row.queue_name, row.priority, row.max_attempts) == ("night", 3, 2)
+
+
+class TestWarnings:
+    """Schedules that are valid, but probably a mistake."""
+
+    @pytest.mark.parametrize(
+        ("fields", "count"), [({}, 2), ({"owner": "billing"}, 1), ({"removed_at": PAST}, 0)]
+    )
+    def test_an_unknown_job_and_an_uneven_step_are_reported(self, fields, count):
+        schedule = CronSchedule(job_name="gone", cron_expression="*/45 * * * *", **fields)
+
+        assert len(warnings_of(schedule)) == count
+
+    def test_the_check_leaves_out_paused_and_declared_schedules(self):
+        factories.CronScheduleFactory(job_name="gone", enabled=False)
+        factories.CronScheduleFactory(job_name="gone", owner="project")
+        factories.CronScheduleFactory(job_name="gone", name="daily")
+
+        assert [subject for subject, _ in find_warnings("default")] == ["Schedule 'daily'"]

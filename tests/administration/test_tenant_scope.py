@@ -8,8 +8,9 @@ import pytest
 from django.contrib.auth.models import User
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration import operations
+from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.access.system_actors import SystemActor
+from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import schedules, steps
 from django_pgjobs.administration.operations.cancellations import cancel_with_children
 from django_pgjobs.administration.operations.cloning import clone
@@ -17,8 +18,9 @@ from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.administration.operations.moves import move
 from django_pgjobs.administration.operations.priorities import prioritize
 from django_pgjobs.administration.operations.rescheduling import reschedule
+from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.exceptions import OperationError, ScheduleNotFound
-from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.operations import UnfinishedFilter
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -111,8 +113,9 @@ def test_a_filter_does_not_reveal_the_ids_of_other_tenants():
 )
 def test_no_job_is_created_for_another_tenant(create):
     create(OWN)
-    with pytest.raises(OperationError):
-        create(OTHER)
+    for tenant in (OTHER, 0):
+        with pytest.raises(OperationError):
+            create(tenant)
 
     assert (ActiveJob.objects.get().tenant_id, audited_tenants()) == (OWN, [[OWN]])
 
@@ -148,6 +151,59 @@ def test_a_child_is_cancelled_only_if_its_workflow_is_in_scope_too(
     job = workflow.using(tenant=of_workflow).enqueue()
     run_jobs()
 
-    cancel_with_children(ANNA, [job.id])
+    cancel_with_children(ANNA, [job.id], reason="Left.")
 
     assert ActiveJob.objects.filter(job_name=noop.name).exists() == is_spared
+    assert not AuditEntry.objects.filter(actor="anna").exclude(reason="Left.").exists()
+
+
+def test_an_operator_without_tenants_can_change_nothing():
+    nobody, job = SystemActor(name="bob", tenants=frozenset()), factories.running_job()
+
+    assert operations.cancel(nobody, [job.id]).skipped == [job.id]
+    assert not operations.force_stop(nobody, job.id)
+    with pytest.raises(OperationError):
+        clone(nobody, job.id)
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_a_preview_leaves_out_other_tenants(is_chosen):
+    other, own = factories.running_job(tenant_id=OTHER), factories.pending_job(tenant_id=OWN)
+    wanted = ChosenJobs((other.id, own.id)) if is_chosen else UnfinishedFilter()
+
+    seen = bulk.preview(ANNA, wanted, "reschedule")
+
+    assert (seen.count, seen.samples, seen.skipped) == (1, [own.id], {})
+
+
+@pytest.mark.parametrize(
+    ("actor", "tenant", "cancelled"), [(ANNA, None, [OWN]), (ANNA, OTHER, []), (None, 0, [0])]
+)
+def test_a_bulk_action_keeps_the_scope_of_its_request(actor, tenant, cancelled):
+    for one in (0, OWN, OTHER):
+        factories.pending_job(tenant_id=one)
+
+    bulk.work_on(bulk.ask(actor, "cancel", UnfinishedFilter(tenant=tenant), total=1).pk)
+
+    act = BulkAct.objects.get()
+    assert [job.tenant_id for job in CompletedJob.objects.all()] == act.tenants == cancelled
+    assert (act.skipped, act.wanted.get("tenant")) == (0, tenant)
+
+
+@pytest.mark.parametrize("tenants", [None, frozenset({OWN, OTHER})])
+def test_a_bulk_action_that_reaches_other_tenants_cannot_be_stopped(tenants):
+    bob = SystemActor(name="bob", tenants=tenants)
+    own, wider = (
+        bulk.ask(bob, "cancel", UnfinishedFilter(tenant=one), total=1) for one in (OWN, None)
+    )
+
+    assert bulk.stop(ANNA, own.pk)
+    with pytest.raises(OperationError):
+        bulk.stop(ANNA, wider.pk)
+
+    assert audited_tenants() == [[OWN]]
+
+
+def test_another_tenant_cannot_be_moved_between_shards():
+    with pytest.raises(OperationError, match=f"Tenant {OTHER}"):
+        TenantMove(ANNA, OTHER, source="default", target="eu")

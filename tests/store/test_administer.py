@@ -118,6 +118,20 @@ class TestRedriveJobs:
         assert ActiveJob.objects.get().expires_at is None
         assert len(claim_jobs(connection).jobs) == 1
 
+    def test_nothing_is_left_of_its_free_retries_or_prepaid_permits(self):
+        used = {"outages": 3, "prepaid": {"bank": 1}, "expiring_claim": 3}
+
+        redrive(connection, factories.dead_job(meta={"tags": ["vip"], **used}))
+
+        assert ActiveJob.objects.get().meta == {"tags": ["vip"]}
+
+    def test_it_ages_like_the_other_jobs_of_its_queue(self):
+        factories.QueueConfigFactory(queue_name="mail", priority_aging=MINUTE)
+
+        redrive(connection, factories.cancelled_job(queue_name="mail"))
+
+        assert ActiveJob.objects.get().priority_worth == 60_000
+
     def test_a_poison_pill_stays_a_suspect(self):
         pill = factories.dead_job(error_class="django_pgjobs.exceptions.PoisonPill")
         other = factories.dead_job()

@@ -1,0 +1,31 @@
+"""Opening, probing and closing a circuit breaker manually."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs import operations
+from django_pgjobs.exceptions import OperationError
+from django_pgjobs.models import AuditEntry, Breaker
+from tests import factories
+
+pytestmark = pytest.mark.django_db
+
+
+def test_a_closed_breaker_cannot_be_probed():
+    factories.BreakerFactory()
+
+    with pytest.raises(OperationError, match="'bank'"):
+        operations.probe_breaker("bank")
+
+
+def test_a_breaker_can_be_closed_during_its_probe():
+    factories.BreakerFactory(state="open", retry_at=factories.server_now())
+    breakers = Breaker.objects.filter(name="bank").values_list("state", "changed_by")
+
+    operations.probe_breaker("bank")
+    assert breakers.get() == ("half_open", "the system")
+    operations.close_breaker("bank")
+
+    assert breakers.get() == ("closed", "the system")
+    assert AuditEntry.objects.latest("pk").act == "close breaker"
