@@ -24,6 +24,7 @@ from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from django_pgjobs.producer.decorator import job
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
+from tests import factories
 from tests.admin.conftest import change_schedule
 from tests.app.jobs import echo, pay
 
@@ -165,6 +166,7 @@ def test_an_argument_that_is_copied_into_another_job_is_rejected():
 
 
 @pytest.mark.slow
+@pytest.mark.essential
 def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     pay.enqueue(7, iban=CANARY)
     run_jobs()
@@ -227,6 +229,15 @@ def test_with_the_setting_every_job_is_encrypted_unless_it_opts_out(settings):
 
     assert CANARY not in stored()
     assert run_jobs()[0].result == CANARY
+
+
+def test_an_erased_job_is_not_encrypted(settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [OLD], "ENCRYPT": True}
+    factories.cancelled_job(payload={"$erased": True})
+
+    reencrypt()
+
+    assert CompletedJob.objects.get().payload == {"$erased": True}
 
 
 def test_without_a_key_nothing_is_enqueued(keys):

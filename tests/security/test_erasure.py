@@ -11,14 +11,15 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import connections
 
-from django_pgjobs import Breaker, Limit, enqueue_batch, get_job
+from django_pgjobs import Breaker, JobContext, Limit, enqueue_batch, get_job
 from django_pgjobs.admin.jobs.actions import redrive_result
 from django_pgjobs.administration.access.audit import record
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.bulk import ask
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import ChosenJobs
-from django_pgjobs.administration.operations import pause, purge, redrive
+from django_pgjobs.administration.operations import erasure, pause, purge, redrive
+from django_pgjobs.administration.privacy import erasure_search
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
@@ -26,10 +27,12 @@ from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.models.steps import JobCursor
 from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.states import EVENT_JOBS
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import collect, echo, fail, noop, pay
 from tests.security.steps import dump
+from tests.store import rows
 from tests.worker.test_cursors import begin, lose
 from tests.worker.turns import Turns, registry_of
 
@@ -154,6 +157,85 @@ def test_no_data_stays_in_the_hook_that_the_cancellation_enqueues(
     assert (done.jobs, done.running) == (2, [])
 
 
+def test_nothing_personal_is_left_in_a_job_or_its_related_rows(db):
+    columns = dict.fromkeys(("group_key", "idempotency_key", "error_message", "log"), CANARY)
+    job = factories.dead_job(attempt=1, meta={"tags": ["jane"]}, **columns)
+    JobAttempt.objects.update(error_message=CANARY, traceback=CANARY, log=CANARY)
+    rows.add_key(job.id, idempotency_key=CANARY)
+    rows.add_position(f"group 0/{CANARY}", job.id, 1)
+    rows.add_reservation(job.id, waits_for=f"limit mail/{CANARY}")
+
+    erase(None, Person(tag="jane"))
+
+    assert CANARY not in str([*CompletedJob.objects.values(), *JobAttempt.objects.values()])
+    for table in ("job_keys", "job_places", "pgjobs_reservations"):
+        assert rows.select("job_id", table) == []
+
+
+def test_a_text_is_erased_from_bulk_actions_saved_results_and_alerts(db):
+    mention = json.dumps({"to": CANARY})
+    ask(None, "cancel", ChosenJobs((1,)), reason=CANARY, total=1)
+    rows.add_outcome(rows.OTHER, rows.OTHER, result=mention)
+    rows.insert("pgjobs_alerts", watcher_id="watcher", expires_at=rows.FUTURE, state=mention)
+    rows.insert("database_state", read_at=rows.PAST, facts=mention)
+
+    erase(None, Person(text=CANARY))
+
+    for table in ("bulk_acts", "pgjobs_batch_outcomes", "pgjobs_alerts", "database_state"):
+        assert CANARY not in str(rows.select(f"{table}::text", table))
+
+
+def test_several_people_are_erased_across_pages_and_batches(db, monkeypatch):
+    monkeypatch.setattr(erasure, "BATCH", 1)
+    monkeypatch.setattr(erasure_search, "_WINDOW", 1)
+    for tag in ("jane", UUID(int=7).hex):
+        factories.dead_job(attempt=1, meta={"tags": [tag]})
+
+    done = erase(None, Person(tag="jane"), Person(tag=str(UUID(int=7))))
+
+    assert (done.jobs, done.attempts) == (2, 2)
+
+
+def test_a_job_is_found_by_its_result_cursor_or_output(db, declare):
+    @declare
+    def greet(context: JobContext) -> None:
+        context.write(CANARY)
+
+    greet.enqueue()
+    run_jobs()
+    factories.completed_job(result=CANARY.upper())
+    JobCursor.objects.create(pk=factories.cancelled_job().pk, fence_token=1, cursor=CANARY)
+
+    assert erase(None, Person(text=CANARY)).jobs == 3
+
+
+def test_a_job_is_erased_only_together_with_its_hook(connection, declare):
+    @declare(on_failure=collect)
+    def write(address: str) -> None: ...
+
+    run_jobs()
+    write.using(tags=["jane"]).enqueue(CANARY).cancel()
+    begin(Turns(connection, registry_of()))
+    assert erasure.preview(Person(tag="jane")).jobs == 2
+
+    done = erase(None, Person(tag="jane"))
+
+    assert (done.jobs, done.running) == (0, [ActiveJob.objects.get().pk])
+
+
+def test_a_step_result_without_its_key_is_reported(db, settings, declare):
+    @declare(encrypt=True)
+    def look_up(context: JobContext) -> None:
+        context.step("address", lambda: CANARY)
+
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    job = look_up.enqueue()
+    run_jobs()
+    settings.PGJOBS = {}
+
+    assert erase(None, Person(text=CANARY)).unreadable == [f"job {job.id}"]
+
+
 def test_an_erased_job_is_not_redriven(tables, capsys):
     erased, other = factories.dead_job(meta={"tags": ["jane"]}), factories.dead_job()
     erase(None, Person(tag="jane"))
@@ -182,7 +264,7 @@ def test_an_erased_job_that_an_older_release_has_redriven_does_not_run():
 @pytest.mark.django_db
 @pytest.mark.parametrize(
     "person",
-    [{}, {"text": "42"}, {"text": "jane\x00"}, {"tag": "\udcff"}, {"arguments": {"a": object}}],
+    [{}, {"text": "421"}, {"text": "jane\x00"}, {"tag": "\udcff"}, {"arguments": {"a": object}}],
 )
 def test_a_search_that_identifies_no_one_is_rejected(person):
     with pytest.raises(OperationError):
@@ -214,10 +296,14 @@ def test_an_argument_is_found_whatever_its_type(tables, settings, value, is_encr
     assert ActiveJob.objects.get().pk == other.id
 
 
-def test_a_keyword_argument_of_a_task_is_found(tables):
+def test_a_keyword_argument_of_a_task_or_a_field_of_an_event_is_found(tables):
     factories.pending_job(payload={"args": [], "kwargs": {"employee": 7}})
+    factories.pending_job(payload={"args": [], "kwargs": {"employee": "7"}})
+    factories.pending_job(job_name=EVENT_JOBS[0], payload={"data": {"employee": 7}})
+    other = factories.pending_job(payload={"data": {"employee": 7}})
 
-    assert erase(None, Person(arguments={"employee": 7})).jobs == 1
+    assert erase(None, Person(arguments={"employee": 7})).jobs == 3
+    assert ActiveJob.objects.get() == other
 
 
 def test_text_that_occurs_in_a_ciphertext_by_chance_does_not_match(tables, settings):

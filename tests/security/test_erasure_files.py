@@ -7,7 +7,7 @@ import json
 import pytest
 from django.core.files.storage import FileSystemStorage
 from django.core.management import CommandError
-from django.db import connections
+from django.db import connections, transaction
 
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
@@ -115,3 +115,21 @@ def test_only_argument_files_are_deleted(enqueue, tmp_path):
     erase(ANN, all_files=True)
 
     assert (tmp_path / "contract.pdf").exists()
+
+
+def test_a_rollback_keeps_the_file(enqueue):
+    file = enqueue()
+
+    with transaction.atomic():
+        erase(ANN)
+        transaction.set_rollback(True)
+
+    assert file.exists()
+
+
+def test_a_file_that_cannot_be_searched_is_reported(enqueue):
+    enqueue().unlink()
+
+    done = erase(Person(arguments={"value": "ann"}))
+
+    assert (done.unreadable, len(done.lost_files)) == ([f"job {ActiveJob.objects.get().pk}"], 1)

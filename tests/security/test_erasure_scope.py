@@ -5,6 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
+from django_pgjobs.administration.access.system_actors import SystemActor
+from django_pgjobs.administration.operations.erasure import erase, preview
+from django_pgjobs.operations import Person
 from django_pgjobs.store import (
     erasure,
 )
@@ -53,3 +56,33 @@ def test_only_the_records_that_mention_a_text_are_erased():
     assert select("gate", "limit_uses") == select("gate", "pgjobs_gate_changes") == ["bob"]
     assert select("watcher_id", "pgjobs_alerts") == ["watcher"]
     assert select("read_at", "database_state") == [PAST]
+
+
+def test_an_audit_entry_keeps_its_subject_unless_that_has_the_text():
+    for subject in ("alice", "email"):
+        factories.AuditEntryFactory(subject=subject, reason="For alice")
+
+    erasure.erase_text(connection, "alice")
+
+    assert select("subject, reason", "admin_audit_log") == [("", ""), ("email", "")]
+
+
+def test_a_limited_operator_erases_no_records_that_all_tenants_share():
+    factories.PausedQueueFactory(pause_reason="alice")
+    for tenant in (7, 8):
+        factories.CronScheduleFactory(tenant_id=tenant, payload={"to": "alice"})
+
+    erase(SystemActor(name="anna", tenants=frozenset({7})), Person(text="alice"), reason="Asked")
+
+    assert select("pause_reason", "queue_config") == ["alice"]
+    assert select("tenant_id", "cron_schedules") == [8]
+    assert select("tenants, reason", "admin_audit_log") == [([7], "Asked")]
+
+
+def test_a_schedule_is_kept_and_reported_while_the_code_declares_it():
+    fields, person = {"owner": "project", "payload": {"to": 7}}, Person(arguments={"to": 7})
+    factories.CronScheduleFactory(name="declared", **fields)
+    factories.CronScheduleFactory(name="removed", removed_at=PAST, **fields)
+
+    assert preview(person).jobs == 2
+    assert erase(None, person).declared == select("name", "cron_schedules") == ["declared"]
