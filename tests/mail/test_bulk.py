@@ -72,6 +72,24 @@ def test_a_call_with_many_messages_is_bulk_at_the_same_priority(settings, detect
     assert set(stored("job_name", "priority")) == {(f"django_pgjobs.mail.{name}", 0)}
 
 
+def test_many_messages_can_be_urgent_and_outrank_the_sites_priority(settings):
+    limits = {name: [{"name": name, "per_second": 1}] for name in ("limits", "bulk_limits")}
+    settings.PGJOBS = {"DETECT_BULK_EMAIL": True, "EMAIL_OPTIONS": {"priority": 5, **limits}}
+
+    with email_options(bulk=False):
+        send_newsletter(11)
+
+    assert set(stored("job_name", "priority")) == {("django_pgjobs.mail.send_email", 6)}
+    assert [limit.name for limit in read_limits(*limits)] == ["limits", "bulk_limits"]
+
+
+def test_an_inner_delay_replaces_an_outer_time():
+    with email_options(at=timezone.now() + timedelta(days=1)), email_options(delay=0):
+        send()
+
+    assert stored("status") == [("pending",)]
+
+
 def test_a_loop_can_be_bulk_and_yields_at_a_limit(settings):
     settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": [{"name": "smtp", "per_second": 1}]}}
     with email_options(bulk=True):

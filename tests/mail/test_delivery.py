@@ -29,6 +29,7 @@ from django_pgjobs.mail import EmailBackend, delivery, send_email
 from django_pgjobs.mail.serialization import serialize
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, enqueued, run_jobs
+from tests import factories
 
 # Django 6.1 deprecates fail_silently and auth_user, and aiosmtpd one of its own attributes.
 pytestmark = pytest.mark.filterwarnings(
@@ -149,6 +150,7 @@ def test_a_crash_after_delivery_sends_no_duplicate(server):
 
 def test_smtp_has_a_timeout():
     assert EmailBackend().create_real_backend().timeout == 60
+    assert EmailBackend(timeout=5).create_real_backend().timeout == 5
 
 
 def test_credentials_are_used_at_once_instead_of_stored(server):
@@ -163,6 +165,65 @@ def test_a_silenced_failure_leaves_the_transaction_usable(caplog):
 
         assert send(fail_silently=True) == ActiveJob.objects.count() == 0
     assert "read-only" in caplog.text
+
+
+def test_every_message_with_a_recipient_is_sent_and_counted(server):
+    direct = mail.EmailMessage(to=[ANN])
+    direct.bypass_queue = True
+    queued = [mail.EmailMessage(cc=[BOB]), mail.EmailMessage(bcc=[CAT])]
+
+    assert EmailBackend().send_messages([direct, *queued, mail.EmailMessage()]) == 3
+    run_jobs()
+
+    assert sorted(recipients(server)) == [[ANN], [BOB], [CAT]]
+
+
+def test_mail_that_only_resembles_mail_to_admins_is_queued(settings):
+    settings.ADMINS = [ANN if django.VERSION >= (6, 0) else ("Ann", ANN)]
+    settings.SERVER_EMAIL, settings.EMAIL_SUBJECT_PREFIX = CAT, "[Shop] "
+
+    mail.send_mail("Hi", "", CAT, [ANN])
+    mail.send_mail("[Shop] Hi", "", BOB, [ANN])
+    mail.send_mail("[Shop] Hi", "", CAT, [BOB])
+
+    assert ActiveJob.objects.count() == 3
+
+
+def test_fail_silently_covers_direct_and_oversized_mail(server, settings):
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 100, "MAX_STORED_PAYLOAD_BYTES": 100}
+    server.replies[ANN] = "550 Unknown"
+    direct, oversized = mail.EmailMessage(to=[ANN]), mail.EmailMessage(to=[BOB])
+    direct.bypass_queue = True
+
+    assert EmailBackend(fail_silently=True).send_messages([direct, oversized]) == 0
+
+
+def test_async_code_learns_that_its_mail_was_not_enqueued(connection):
+    async def view():
+        send()
+
+    connection.execute("ALTER TABLE jobs_active ADD CONSTRAINT closed CHECK (false)")
+    try:
+        with pytest.raises(DatabaseError, match="closed"):
+            asyncio.run(view())
+    finally:
+        connection.execute("ALTER TABLE jobs_active DROP CONSTRAINT closed")
+
+
+def test_a_delivery_deletes_no_other_content(server):
+    other = factories.failed_job(payload={"content": "Private"})
+    send()
+
+    run_jobs()
+
+    assert ActiveJob.objects.get().payload == other.payload
+
+
+def test_a_refused_sender_is_not_retried(server):
+    server.most = -1
+    send()
+
+    assert (attempt(), len(server.connections)) == ("dead", 1)
 
 
 def test_async_code_can_send(settings):
@@ -220,6 +281,7 @@ def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
 
 def test_an_erasure_finds_mail_by_address(server):
     mail.EmailMessage(bcc=[f"Ann <{ANN}>"]).send()
+    mail.EmailMessage(to=[CAT], reply_to=[ANN]).send()
     send(BOB)
     operations.erase(operations.Person(text=ANN))
     run_jobs()

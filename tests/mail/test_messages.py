@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from datetime import date
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from email.message import MIMEPart
 from email.mime.image import MIMEImage
@@ -161,6 +161,16 @@ def test_anymail_gets_the_same_parameters(anymail, build):
             (one.name, one.content, one.mimetype, one.cid) for one in params.get("attachments", ())
         ]
     assert queued == direct
+
+
+def test_an_aware_send_time_is_kept(anymail):
+    message = plain()
+    message.send_at = datetime(2027, 1, 4, 9, tzinfo=UTC)
+
+    message.send()
+    run_jobs()
+
+    assert mail.outbox[0].anymail_test_params["send_at"] == message.send_at
 
 
 def test_what_anymail_rejects_is_not_retried(anymail):

@@ -6,7 +6,9 @@ import asyncio
 import json
 import zlib
 from base64 import b64decode, b64encode
+from datetime import timedelta
 from email import message_from_bytes, policy
+from email.utils import parseaddr
 from random import Random
 from types import SimpleNamespace
 
@@ -24,9 +26,11 @@ from django.utils.translation import gettext_lazy
 
 from django_pgjobs import operations
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
-from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.testing import run_jobs
+from tests import factories
 
-from .test_delivery import ANN, BOB, attempt, recipients, send
+from .test_delivery import ANN, BOB, CAT, attempt, recipients, send
 
 provider = SimpleNamespace()
 
@@ -36,7 +40,8 @@ class Api(FakeApi):
         super().post_to_esp(payload, message)
         if provider.error:
             raise provider.error
-        statuses = {one: provider.statuses.get(one, "sent") for one in message.recipients()}
+        addresses = [parseaddr(one)[1] for one in message.recipients()]
+        statuses = {one: provider.statuses.get(one, "sent") for one in addresses}
         return {"recipient_status": {k: AnymailRecipientStatus(1, v) for k, v in statuses.items()}}
 
 
@@ -122,11 +127,23 @@ def test_a_slow_reply_to_data_outlasts_the_timeout(server, monkeypatch):
     assert (attempt(), timeouts) == ("completed", {0: 60, 1: 600})
 
 
-def test_an_unanswered_message_is_sent_three_times_at_most(server):
-    async def hang_up(connection):
-        connection.transport.abort()
-        await asyncio.Event().wait()
+async def hang_up(connection):
+    connection.transport.abort()
+    await asyncio.Event().wait()
 
+
+def test_an_unanswered_message_on_a_reused_connection_is_not_repeated_at_once(server):
+    send(ANN)
+    run_jobs()
+    server.replies["after DATA"] = hang_up
+    send(BOB)
+
+    run_jobs(raise_errors=False, max_jobs=1)
+
+    assert recipients(server) == [[ANN], [BOB]]
+
+
+def test_an_unanswered_message_is_sent_three_times_at_most(server):
     send()
     with server.outage():
         assert [attempt() for _ in range(3)] == ["failed"] * 3
@@ -134,6 +151,10 @@ def test_an_unanswered_message_is_sent_three_times_at_most(server):
 
     assert [attempt() for _ in range(3)] == ["failed", "failed", "dead"]
     assert len(server.received) == 3
+
+
+def http_error(code):
+    return AnymailAPIError(status_code=code, response=requests.Response())
 
 
 def ses_error(code):
@@ -146,6 +167,10 @@ def ses_error(code):
         (requests.ReadTimeout(), ["failed", "failed", "dead"]),
         (requests.ConnectTimeout(), ["failed"] * 3),
         (ses_error("MessageRejected"), ["dead"]),
+        (ses_error("BadRequestException"), ["dead"]),
+        (http_error(400), ["dead"]),
+        (http_error(401), ["failed"]),
+        (http_error(429), ["failed"]),
         (ses_error("Throttling"), ["failed"]),
     ],
 )
@@ -168,12 +193,52 @@ def test_a_refusal_in_the_status_is_dead_and_redriven_to_the_rest(api, status):
     assert [one.to for one in mail.outbox] == [[ANN, BOB], [BOB]]
 
 
-def test_a_site_can_ignore_rejected_recipients(api, settings):
+@pytest.mark.parametrize(("status", "outcome"), [("rejected", "completed"), ("failed", "dead")])
+def test_a_site_can_ignore_rejected_recipients_but_not_failures(api, settings, status, outcome):
     settings.ANYMAIL = {"IGNORE_RECIPIENT_STATUS": True}
-    provider.statuses = {ANN: "rejected"}
+    provider.statuses = {ANN: status}
     send()
 
-    assert attempt() == "completed"
+    assert attempt() == outcome
+
+
+def test_no_redrive_goes_to_a_recipient_of_any_earlier_attempt(api):
+    EmailMessage(to=[CAT], cc=["Ann <Ann@example.com>"], bcc=[BOB]).send()
+
+    for refused in ([BOB, CAT], [CAT]):
+        provider.statuses = dict.fromkeys(refused, "failed")
+        run_jobs(raise_errors=False)
+        operations.redrive(CompletedJob.objects.get())
+    run_jobs(raise_errors=False)
+
+    assert [one.recipients() for one in mail.outbox[1:]] == [[CAT, BOB], [CAT]]
+
+
+def test_a_message_waits_half_an_hour_after_its_own_second_timeout(api):
+    factories.dead_job(attempt=1)
+    JobAttempt.objects.update(error_class="django_pgjobs.mail.delivery.Unanswered")
+    provider.error = AnymailAPIError()
+    provider.error.__cause__ = requests.ReadTimeout()
+    send()
+
+    assert [attempt(), attempt()] == ["failed", "failed"]
+
+    failed_at = JobAttempt.objects.get(claim=2).started_at
+    assert ActiveJob.objects.get().scheduled_at >= failed_at + timedelta(minutes=30)
+
+
+class Counting(BaseEmailBackend):
+    def send_messages(self, messages):
+        return provider.count
+
+
+@pytest.mark.parametrize(("count", "status"), [(0, "dead"), (None, "completed")])
+def test_only_a_count_of_zero_means_that_nothing_was_sent(configure, count, status):
+    configure(f"{__name__}.Counting")
+    provider.count = count
+    send()
+
+    assert attempt() == status
 
 
 def test_a_deliberate_skip_is_cancelled_without_its_content(api):
@@ -182,6 +247,8 @@ def test_a_deliberate_skip_is_cancelled_without_its_content(api):
 
     assert attempt() == "cancelled"
     assert "content" not in CompletedJob.objects.get().payload
+    operations.redrive(CompletedJob.objects.get())
+    assert attempt() == "cancelled"
 
 
 class Silent(Api):
@@ -192,7 +259,7 @@ class Silent(Api):
 
 def test_a_silenced_error_is_no_skip(api, configure):
     configure(f"{__name__}.Silent")
-    provider.error = AnymailAPIError(status_code=503)
+    provider.error = http_error(503)
     send()
 
     assert attempt() == "failed"
@@ -281,6 +348,21 @@ def test_a_backend_can_add_a_footer(server, changing, is_old):
 
     assert attempt() == "completed"
     assert b"Private Footer" in server.received[0].content
+
+
+@pytest.mark.parametrize("field", ["cc", "bcc"])
+def test_a_backend_can_add_a_copy_and_remove_a_header(server, changing, field):
+    def change(message):
+        getattr(message, field).append(BOB)
+        del message.extra_headers["X-Internal"]
+
+    provider.before = change
+    Encrypted("Hi", "Plain text", to=[ANN], headers={"X-Internal": "7"}).send()
+
+    run_jobs()
+
+    assert recipients(server) == [[ANN, BOB]]
+    assert b"X-Internal" not in server.received[0].content
 
 
 def test_an_api_takes_lazy_html_and_numeric_headers(api):
