@@ -9,7 +9,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.db import transaction
 
-from django_pgjobs import enqueue_batch, enqueue_many, get_job
+from django_pgjobs import enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
@@ -17,8 +17,10 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.database.schema import explain_unusable
-from django_pgjobs.shards import ask_each, shard_for, shard_of
+from django_pgjobs.shards import ask_each, on_shard, shard_for, shard_of
 from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, enqueued, run_jobs
+from tests import factories
+from tests.app.jobs import noop
 from tests.fix_database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
@@ -269,3 +271,19 @@ def test_shards_need_the_router(settings):
     settings.DATABASE_ROUTERS = []
 
     assert {problem.id for problem in check_settings()} == {"pgjobs.E012"}
+
+
+def test_an_operation_combines_the_results_of_all_shards():
+    jobs = [noop.using(tenant=tenant).enqueue().id for tenant in (AT_HOME, ABROAD)]
+    with on_shard("eu"):
+        operations.pause("mail")
+
+    assert operations.resume("mail")
+    assert sorted(operations.cancel(jobs).cancelled) == sorted(jobs)
+
+
+def test_an_operation_succeeds_if_only_one_shard_knows_its_subject():
+    worker = factories.JobWorkerFactory.build()
+    worker.save(using="eu")
+
+    assert operations.drain_worker(worker.pk)
