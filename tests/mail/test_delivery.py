@@ -153,6 +153,10 @@ def test_smtp_has_a_timeout():
     assert EmailBackend(timeout=5).create_real_backend().timeout == 5
 
 
+def test_an_option_that_is_zero_reaches_the_real_backend():
+    assert EmailBackend(timeout=0).create_real_backend().timeout == 0
+
+
 def test_credentials_are_used_at_once_instead_of_stored(server):
     assert send(auth_user="ann", auth_password="right") == 1
 

@@ -169,8 +169,7 @@ def ses_error(code):
         (ses_error("MessageRejected"), ["dead"]),
         (ses_error("BadRequestException"), ["dead"]),
         (http_error(400), ["dead"]),
-        (http_error(401), ["failed"]),
-        (http_error(429), ["failed"]),
+        *[(http_error(code), ["failed"]) for code in (401, 402, 403, 408, 409, 425, 429)],
         (ses_error("Throttling"), ["failed"]),
     ],
 )

@@ -39,6 +39,16 @@ def test_the_log_of_a_failed_attempt_is_kept(declare):
     assert second.endswith(" WARNING shop.stock: line 1")
 
 
+def test_a_warning_still_reaches_stderr_if_logging_is_not_configured(declare, capsys):
+    failing(declare).enqueue(lines=1)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(logging.getLogger(), "handlers", [])
+        run_jobs(raise_errors=False)
+
+    assert "line 0" in capsys.readouterr().err
+
+
 def test_concurrent_async_handlers_have_separate_logs(declare):
     @declare
     async def count(*, number: int) -> None:

@@ -252,6 +252,15 @@ def test_a_worker_stays_drained_after_a_server_crash_has_removed_its_row(heartbe
     assert worker.drains == [False, True, True]
 
 
+def test_each_beat_records_the_workers_memory(heartbeat, monkeypatch):
+    heartbeat.beat()
+    monkeypatch.setattr("django_pgjobs.worker.finish.heartbeat.resident_bytes", lambda: 1234)
+
+    heartbeat.beat()
+
+    assert JobWorker.objects.get().memory_bytes == 1234
+
+
 def test_the_worker_learns_that_it_is_isolated(heartbeat, worker, monkeypatch):
     monkeypatch.setattr("django_pgjobs.worker.finish.heartbeat.monotonic", lambda: math.inf)
 

@@ -128,6 +128,16 @@ def test_merging_changes_no_sum(attempts, connection):
     assert rows == (len(before),)
 
 
+def test_a_pending_count_that_reaches_the_limit_is_unknown(connection, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.maintenance.statistics._MAX_PENDING", 2)
+    factories.pending_jobs(3)
+
+    SAMPLER.run_once(connection, batch_size=10)
+
+    (hour,) = read_history(connection)
+    assert set(hour.pending) == {None}
+
+
 def test_maintenance_records_the_pending_jobs(connection):
     def noted():
         SAMPLER.run_once(connection, batch_size=10)

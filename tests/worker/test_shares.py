@@ -146,6 +146,15 @@ def test_tenants_share_the_slots_by_weight_whatever_their_names():
     assert {pick.names[0]: pick.jobs for pick in picks} == {"a": 1, "b": 1, "d": 8}
 
 
+def test_a_tenants_share_counts_its_running_jobs_of_every_name():
+    rivals = [next_job("a", tenant=1), next_job("a", tenant=2)]
+    held = {(1, name): 1 for name in "abcde"}
+
+    picks = share_slots(rivals, capacity.Load(THREADS), held, 5, Random(1))
+
+    assert [(pick.tenant_id, pick.jobs) for pick in picks] == [(2, 5)]
+
+
 def test_a_capped_tenant_gets_one_pick_with_its_share_of_the_cap():
     rivals = [next_job(name, room=4) for name in "ab"]
 
