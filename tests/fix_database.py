@@ -21,6 +21,7 @@ from django.db import connections
 from django.test import TestCase, TransactionTestCase
 from psycopg import sql
 
+from django_pgjobs.store.connections.sessions import Session
 from tests.kept_sessions import (
     SpareSession,
     close_all_but,
@@ -194,6 +195,13 @@ def connect(tables: None, conninfo: str, _spare: SpareSession) -> Iterator[Conne
             return opened.enter_context(psycopg.connect(conninfo, **options))
 
         yield connect
+
+
+@pytest.fixture
+def session(tables: None) -> Iterator[Session]:
+    """Return a session like a worker's."""
+    with closing(Session("default", "pgjobs test")) as session:
+        yield session
 
 
 @pytest.fixture

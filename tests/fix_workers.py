@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Event
@@ -288,3 +288,15 @@ def running_processes(
     # These hold at any moment, however a test has ended its processes.
     if not running.connection.closed:
         assert check_invariants(running.connection, only="(gates)") == []
+
+
+@pytest.fixture
+def on_signal():
+    """Return a function that connects a receiver to a signal until the test ends."""
+    with ExitStack() as stack:
+
+        def on_signal(sent, receiver):
+            sent.connect(receiver)
+            stack.callback(sent.disconnect, receiver)
+
+        yield on_signal

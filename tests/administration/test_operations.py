@@ -116,19 +116,18 @@ def test_a_repeated_id_is_reported_once():
     assert operations.cancel(None, [2**62, 2**62]).skipped == [2**62]
 
 
-def test_a_cancellation_is_signaled_only_at_the_commit(django_capture_on_commit_callbacks):
+def test_a_cancellation_is_signaled_only_at_the_commit(
+    django_capture_on_commit_callbacks, on_signal
+):
     job, sent = factories.pending_job(), []
 
     def receive(job_ids, **kwargs):
         sent.extend(job_ids)
 
-    signals.jobs_cancelled.connect(receive)
-    try:
-        with django_capture_on_commit_callbacks(execute=True):
-            operations.cancel(None, [job.id])
-            assert sent == []
-    finally:
-        signals.jobs_cancelled.disconnect(receive)
+    on_signal(signals.jobs_cancelled, receive)
+    with django_capture_on_commit_callbacks(execute=True):
+        operations.cancel(None, [job.id])
+        assert sent == []
 
     assert sent == [job.id]
 

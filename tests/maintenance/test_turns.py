@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from random import Random
 
 import pytest
@@ -11,17 +10,10 @@ from psycopg import errors
 from django_pgjobs.maintenance import maintainer as module
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.service import Report
-from django_pgjobs.store.connections.sessions import Session
 from tests.maintenance.test_maintainer import Recording
 from tests.store.rows import HOUR
 
 BLOCKED = Report(is_blocked=True)
-
-
-@pytest.fixture
-def session(tables):
-    with closing(Session("default", "test")) as session:
-        yield session
 
 
 @pytest.fixture

@@ -26,7 +26,6 @@ from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import mark_idle, stage_jobs
-from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.store.maintenance.epochs import move_epoch, restamp_pending, restamp_running
 from django_pgjobs.store.maintenance.upkeep import (
@@ -64,14 +63,6 @@ def lock(connect):
     lock.end = holder.rollback
     yield lock
     holder.rollback()
-
-
-@pytest.fixture
-def session(tables):
-    """Return a session like a worker's."""
-    session = Session("default", "pgjobs test")
-    yield session
-    session.close()
 
 
 def claimed(connection, count):

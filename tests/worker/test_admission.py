@@ -51,7 +51,7 @@ def test_a_superseded_retry_is_cancelled_instead_of_started(connection):
     assert select("status", "jobs_completed") == ["cancelled"]
 
 
-def test_a_retry_that_is_claimed_too_late_is_announced_as_expired(connection, settings):
+def test_a_retry_that_is_claimed_too_late_is_announced_as_expired(connection, settings, on_signal):
     settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
     job = factories.failed_job(due_in=-rows.HOUR, started_at=rows.PAST, expires_at=rows.PAST)
     ActiveJob.objects.update(status="pending")
@@ -60,11 +60,8 @@ def test_a_retry_that_is_claimed_too_late_is_announced_as_expired(connection, se
     def note(job_ids, reason, **kwargs):
         announced.append((job_ids, reason))
 
-    signals.jobs_cancelled.connect(note)
-    try:
-        assert Turns(connection, registry_of()).begin() == []
-    finally:
-        signals.jobs_cancelled.disconnect(note)
+    on_signal(signals.jobs_cancelled, note)
+    assert Turns(connection, registry_of()).begin() == []
 
     assert announced == [([job.id], "expired")]
 

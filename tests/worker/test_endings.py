@@ -262,20 +262,17 @@ def test_a_crash_keeps_its_stack():
     assert ending.traceback == "in resize"
 
 
-def test_a_lost_lease_is_handled_once():
+def test_a_lost_lease_is_handled_once(on_signal):
     attempt, cleaned, sent = started(), [], []
     attempt.end_leftovers = cleaned.append
 
     def note(job_id, **named):
         sent.append(job_id)
 
-    signals.lease_lost.connect(note)
-    try:
-        with settled():
-            cancel_lost(attempt, StopReason.LEASE_LOST)
-            cancel_lost(attempt, StopReason.LEASE_LOST)
-    finally:
-        signals.lease_lost.disconnect(note)
+    on_signal(signals.lease_lost, note)
+    with settled():
+        cancel_lost(attempt, StopReason.LEASE_LOST)
+        cancel_lost(attempt, StopReason.LEASE_LOST)
 
     assert (cleaned, sent) == ([attempt.context], [attempt.job.id])
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import decimal
 import threading
-from contextlib import ExitStack
 from contextvars import Context
 from functools import partial, wraps
 from types import SimpleNamespace
@@ -58,18 +57,9 @@ def call(request):
 
 
 @pytest.fixture
-def receive():
+def receive(on_signal):
     """Return a function that passes a signal's job contexts to a callback during the test."""
-    with ExitStack() as stack:
-
-        def receive(signal, callback):
-            def receiver(context, **named):
-                callback(context)
-
-            signal.connect(receiver)
-            stack.callback(signal.disconnect, receiver)
-
-        yield receive
+    return lambda signal, callback: on_signal(signal, lambda context, **_: callback(context))
 
 
 def names_of(outcomes):

@@ -2,23 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from threading import Event
 
-import pytest
-
 from django_pgjobs.definitions.attempts.output import START, Output
-from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.finish.output import OutputWriter
 from tests.factories import WORKER, running_job
 from tests.fix_workers import PATIENCE
 from tests.store.rows import select
-
-
-@pytest.fixture
-def session(tables):
-    with closing(Session("default", "pgjobs test")) as session:
-        yield session
 
 
 def output_of_new_job(writer):
