@@ -44,6 +44,7 @@ RUNS_OF_FORMAT_3 = [
     *("hours 30", "hours 8", "total hours 38"),
 ]
 NEW_IN_FORMAT_4 = ["refund by card", "refund to DE02, card expired", "with a fallback"]
+NEW_IN_FORMAT_11 = ["bonus 3100.50 EURO"]
 
 
 @dataclass
@@ -109,7 +110,9 @@ class Site:
         if "child" in ids:
             expected = RUNS_OF_FORMAT_3 if "approval" in ids else RUNS_OF_FORMAT_2
             assert Counter(runs) == Counter(
-                expected + (NEW_IN_FORMAT_4 if "refund" in ids else [])
+                expected
+                + (NEW_IN_FORMAT_4 if "refund" in ids else [])
+                + (NEW_IN_FORMAT_11 if "bonus" in ids else [])
             )
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order

@@ -170,6 +170,9 @@ def fill():
         fill_format_4()
     if jobs.HAS_FORMAT_8:
         enqueue(jobs.write_letter, "letter")
+    if jobs.HAS_FORMAT_11:
+        bonus = jobs.Bonus(jobs.DETAILS["net"], jobs.Currency.EURO)
+        enqueue(jobs.award, "bonus", arguments={"bonus": bonus}, delay=jobs.LATER)
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
         "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"

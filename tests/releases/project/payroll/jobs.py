@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import threading
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from enum import Enum
 
 from django.db import connection
 
@@ -16,6 +18,7 @@ HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
 HAS_FORMAT_3 = hasattr(JobContext, "step")
 HAS_FORMAT_4 = hasattr(JobContext, "uid")
 HAS_FORMAT_8 = hasattr(JobContext, "write")
+HAS_FORMAT_11 = tuple(map(int, django_pgjobs.__version__.split(".")[:2])) >= (0, 9)
 LETTER = " Dear Zoë,\r\n\x1b[1m<b>3100.50 €</b> \n"
 LATER = timedelta(hours=1)
 DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
@@ -129,3 +132,18 @@ if HAS_FORMAT_8:
     @job
     def write_letter(context: JobContext, *, label: str):
         context.write(LETTER)
+
+
+if HAS_FORMAT_11:
+
+    class Currency(Enum):
+        EURO = "EUR"
+
+    @dataclass
+    class Bonus:
+        amount: Decimal
+        currency: Currency
+
+    @job
+    def award(*, label: str, bonus: Bonus):
+        note(f"{label} {bonus.amount} {bonus.currency.name}")
