@@ -74,11 +74,11 @@ class Project:
 
 
 @pytest.fixture
-def project(tmp_path, processes):
+def project(tmp_path, processes, monkeypatch):
     """Return a project that is of version 1; commands run in it."""
     folder = tmp_path / "project"
     folder.mkdir()
-    processes.environment["PYTHONPATH"] = str(folder)
+    monkeypatch.setenv("PYTHONPATH", str(folder), prepend=os.pathsep)
     processes.environment["DJANGO_SETTINGS_MODULE"] = "edited_settings"
     return Project(folder)
 

@@ -1,7 +1,7 @@
 """Python imports this in each process that a test starts, because it is on ``PYTHONPATH``.
 
-It spares the process a third of its fixed cost: compiling the methods of some 300 dataclasses at
-each start, and collecting garbage at exit.
+It spares the process much of its fixed cost: compiling the methods of some 300 dataclasses at each
+start, and collecting garbage during imports and at exit.
 """
 
 from __future__ import annotations
@@ -47,3 +47,6 @@ compiled, added = read_cache(), {}
 dataclasses.exec = exec_cached
 atexit.register(write_cache)
 atexit.register(gc.freeze)
+# tox uses the development mode, so its tests of each interpreter collect as often as a site does.
+if not sys.flags.dev_mode:
+    gc.set_threshold(10_000)
