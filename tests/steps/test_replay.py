@@ -116,20 +116,19 @@ def test_a_saga_stays_compensated_until_it_is_redriven_from_the_step(declare, ca
     assert (finish(job), calls) == ([], ["book", "book", "undo", "book"])
 
 
-@pytest.mark.slow
 def test_a_loop_can_try_a_name_again(declare, calls):
     @declare
     def handler(context: JobContext) -> int | None:
         for count in range(5):
             with suppress(Declined):
-                return context.step("a", calls.of("a", 3)) and count
+                return context.step("a", calls.of("a", 2)) and count
             context.sleep(f"pause {count}", 60)
         return None
 
     job = handler.enqueue()
     finish(job)
 
-    assert (job.result, len(calls)) == (3, 4)
+    assert (job.result, len(calls)) == (2, 3)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from django.core.exceptions import ValidationError
 
-from django_pgjobs import Backoff, Cancel, JobContext, Retry
+from django_pgjobs import Backoff, Cancel, JobContext, Retry, Snooze
 from django_pgjobs.exceptions import StepError
 from django_pgjobs.testing import advance, run_jobs
 
@@ -34,7 +34,7 @@ def failing(declare):
 
 
 def next_delay(job):
-    run_jobs()
+    run_jobs(max_jobs=1)
     step = job.steps()["call"]
     return step.deadline - step.finished_at
 
@@ -82,4 +82,57 @@ def test_a_step_needs_at_least_one_try(failing):
 def test_the_bounds_of_the_backoff_apply(failing, monkeypatch):
     monkeypatch.setattr("random.random", lambda: 0.5)
 
-    assert next_delay(failing(OSError(), backoff=Backoff(base="6h", cap="1d"))) == 3 * HOUR
+    job = failing(OSError(), backoff=Backoff(base="6h", cap="10h"))
+
+    assert next_delay(job) == 3 * HOUR
+    advance(3 * HOUR)
+    assert next_delay(job) == 5 * HOUR
+
+
+def test_a_retry_without_a_delay_uses_the_backoff(failing):
+    assert next_delay(failing(Retry())) == HOUR
+
+
+@pytest.mark.parametrize(
+    ("error", "backoff", "hours"),
+    [(OSError(), None, 7), (OSError(), 0, 0), (Retry(delay=0), None, 0)],
+)
+def test_the_backoff_of_the_job_applies_unless_a_delay_is_given(declare, error, backoff, hours):
+    def call():
+        raise error
+
+    @declare(backoff=7 * HOUR)
+    def handler(context: JobContext) -> None:
+        context.step("call", call, max_attempts=2, backoff=backoff)
+
+    assert next_delay(handler.enqueue()) == hours * HOUR
+
+
+def test_a_snooze_uses_no_try(failing):
+    job = failing(Snooze(HOUR))
+
+    assert [run.outcome for run in run_jobs()] == ["snoozed"]
+    assert job.steps() == {}
+
+
+def test_a_step_with_one_try_makes_its_job_dead(failing):
+    job = failing(OSError(), tries=1)
+
+    run_jobs(raise_errors=False)
+
+    assert job.status == "dead"
+
+
+@pytest.mark.parametrize(("reaction", "is_dead"), [(RuntimeError, True), (Retry, False)])
+def test_only_retry_outlives_the_final_failure_of_a_step(declare, reaction, is_dead):
+    @declare
+    def handler(context: JobContext) -> None:
+        try:
+            context.step("call", lambda: 1 / 0, max_attempts=1)
+        except ZeroDivisionError:
+            raise reaction from None
+
+    job = handler.enqueue()
+    run_jobs(raise_errors=False, max_jobs=1)
+
+    assert (job.status == "dead") is is_dead

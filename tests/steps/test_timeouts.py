@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import timedelta
 from math import inf
+from threading import Event
 from types import SimpleNamespace
 
 import pytest
@@ -14,7 +15,8 @@ from django_pgjobs import JobContext, get_job
 from django_pgjobs.definitions.attempts.context import start_timeouts
 from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
 from django_pgjobs.definitions.steps import journal
-from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.exceptions import JobTimeout, LeaseLost
+from django_pgjobs.outcomes import Suspended
 from django_pgjobs.testing import run_jobs
 from tests.factories import running_job
 
@@ -97,3 +99,57 @@ def test_an_abort_cancels_an_async_step_and_those_after_it(context):
     async_to_sync(handler)()
 
     assert get_job(context.id).steps() == {}
+
+
+def test_a_cancellation_after_the_timeout_does_not_wait_for_the_step(context):
+    async def handler():
+        async def call():
+            time_out(context)
+            task.cancel()
+            for _ in range(100):
+                await asyncio.sleep(0)
+
+        await asyncio.wait([task := asyncio.create_task(context.astep("a", call))])
+        return task.cancelled()
+
+    assert async_to_sync(handler)()
+
+
+def test_a_step_needs_half_as_much_time_again_as_the_longest(context, monkeypatch):
+    durations = []
+    monkeypatch.setattr(journal, "time", SimpleNamespace(perf_counter=lambda: sum(durations)))
+    context.step("slow", lambda: durations.append(3600))
+
+    start_timeouts(context, timedelta(minutes=100))
+    context.step("fits", int)
+
+    start_timeouts(context, timedelta(minutes=80))
+    with pytest.raises(Suspended):
+        context.step("last", int)
+
+
+def test_a_wait_begins_during_a_shutdown(context):
+    context._stopping = Event()
+    context._stopping.set()
+
+    with pytest.raises(Suspended):
+        context.sleep("pause", "1 hour")
+
+    assert list(get_job(context.id).steps()) == ["pause"]
+
+
+@pytest.mark.parametrize(
+    ("claims", "act"),
+    [
+        (2, lambda context: context.step("a", pytest.fail)),
+        (1, lambda context: context.sleep("a", 60)),
+    ],
+    ids=["step of a replay", "wait"],
+)
+def test_nothing_begins_after_the_lease_is_lost(context, claims, act):
+    stale = JobContext(
+        id=context.id, name=context.name, claims=claims, _fence_token=context._fence_token - 1
+    )
+
+    with pytest.raises(LeaseLost):
+        act(stale)
