@@ -10,7 +10,7 @@ from django.db import connection
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from django_pgjobs.definitions.arguments.dict_order import order_of, restore_order
+from django_pgjobs.definitions.arguments.dict_order import order_of, restore_order, with_order
 from django_pgjobs.definitions.arguments.payloads import decode_payload, encode_payload
 
 PERSON = {"surname": "Doe", "id": 7, "name": "Jo"}
@@ -71,3 +71,22 @@ def test_an_entry_that_does_not_fit_is_ignored(order):
     stored = '{"id": 7, "name": "Jo", "surname": "Doe"}'
 
     assert json.dumps(decode_payload(stored, key_order=order)) == stored
+
+
+@pytest.mark.parametrize(
+    ("meta", "order", "expected"),
+    [
+        ({"key_order": "1,0"}, None, None),
+        ({"key_order": "1,0", "batch": 3}, None, {"batch": 3}),
+        ({"key_order": "1,0", "batch": 3}, "2,0,1", {"key_order": "2,0,1", "batch": 3}),
+    ],
+)
+def test_a_new_entry_replaces_only_the_old_one(meta, order, expected):
+    assert with_order(meta, order) == expected
+
+
+def test_the_order_of_every_dict_in_nested_lists_is_restored():
+    payload = payload_of({"rows": [[PERSON, PERSON], {"a": 1, "b": PERSON}]})
+    shuffled = json.loads(json.dumps(json.loads(payload), sort_keys=True))
+
+    assert payload_of(restore_order(shuffled, order_of(payload, has_kwargs=False))) == payload

@@ -34,10 +34,9 @@ from django_pgjobs.definitions.arguments.payloads import (
     encode_value,
     stored_forms,
 )
+from django_pgjobs.definitions.arguments.typed_text import text_of
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from django_pgjobs.models import ActiveJob
-
-pytestmark = pytest.mark.django_db
 
 KIB_64 = 64 * 1024
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -117,6 +116,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.django_db
 @pytest.mark.slow
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(values)
@@ -181,6 +181,7 @@ DELICATE = [
 ]
 
 
+@pytest.mark.django_db
 @pytest.mark.parametrize(
     "value",
     DELICATE,
@@ -190,6 +191,7 @@ def test_a_value_that_json_or_postgresql_would_change_round_trips(value):
     assert exact(round_trip(value)) == exact(value)
 
 
+@pytest.mark.django_db
 @pytest.mark.parametrize("zone", ZONES, ids=lambda zone: zone.key)
 @pytest.mark.parametrize("fold", [0, 1])
 def test_times_around_a_dst_change_round_trip(zone, fold):
@@ -210,6 +212,7 @@ def test_times_around_a_dst_change_round_trip(zone, fold):
     ]
 
 
+@pytest.mark.django_db
 def test_the_deepest_accepted_nesting_comes_back():
     value = current = []
     for _ in range(MAX_DEPTH - 1):
@@ -219,6 +222,7 @@ def test_the_deepest_accepted_nesting_comes_back():
     assert round_trip(value) == value
 
 
+@pytest.mark.django_db
 def test_a_subclass_comes_back_as_its_base():
     class Celsius(float):
         def __float__(self):
@@ -235,6 +239,7 @@ def test_a_subclass_comes_back_as_its_base():
     assert exact(round_trip(value)) == exact(["<b>", "low", 36.6])
 
 
+@pytest.mark.django_db
 def test_an_offset_of_an_unnamed_zone_comes_back_as_a_fixed_offset():
     class Odd(timezone.__base__):
         def utcoffset(self, instant):
@@ -264,6 +269,7 @@ def test_an_argument_may_be_called_like_a_tag():
     assert decode_payload(encode_payload(arguments, max_bytes=KIB_64)) == arguments
 
 
+@pytest.mark.django_db
 def test_one_value_comes_back():
     text = encode_value({"$uuid": [1e20]}, "result")
 
@@ -282,6 +288,7 @@ class Size(StrEnum):
     SMALL = "s"
 
 
+@pytest.mark.django_db
 def test_choices_come_back_as_their_values():
     state, stars = TextChoices("State", [("PAID", "paid")]), IntegerChoices("Stars", "ONE TWO")
     value = [state.PAID, stars.TWO, Level.LOW, {Size.SMALL: 1, state.PAID: 2}]
@@ -289,6 +296,7 @@ def test_choices_come_back_as_their_values():
     assert exact(round_trip(value)) == exact(["paid", 2, 1, {"s": 1, "paid": 2}])
 
 
+@pytest.mark.django_db
 def test_a_lazy_translation_comes_back_in_the_active_language():
     yes = gettext_lazy("Yes")
 
@@ -306,6 +314,7 @@ def test_keys_that_translate_to_the_same_text_are_rejected():
     assert caught.value.argument == "value"
 
 
+@pytest.mark.django_db
 def test_a_simple_lazy_object_comes_back_as_its_value():
     values = ["token", 7, {"a": 1}, date(2026, 1, 1)]
 
@@ -314,6 +323,7 @@ def test_a_simple_lazy_object_comes_back_as_its_value():
     assert exact(round_trip(wrapped)) == exact(values)
 
 
+@pytest.mark.django_db
 def test_a_subclass_of_a_container_comes_back_as_its_base_class():
     class Rows(list): ...
 
@@ -366,6 +376,8 @@ REJECTED = [
     (-(10**5000), "value", "4,000"),
     (time(1, tzinfo=timezone(timedelta(microseconds=1))), "value", "fraction"),
     (time(1, tzinfo=BERLIN), "value", "time zone"),
+    (datetime(2026, 1, 1, tzinfo=timezone(timedelta(microseconds=1))), "value", "fraction"),
+    (ActiveJob.objects.none(), "value", "list of primary keys"),
 ]
 
 
@@ -410,8 +422,13 @@ def test_a_zone_without_a_name_is_rejected():
 
 @pytest.mark.parametrize(
     "make",
-    [circular, lambda: nested(20_000), lambda: nested(MAX_DEPTH)],
-    ids=["circular", "very deep", "one too deep"],
+    [
+        circular,
+        lambda: nested(20_000),
+        lambda: nested(MAX_DEPTH),
+        lambda: json.loads('{"a":' * MAX_DEPTH + "{}" + "}" * MAX_DEPTH),
+    ],
+    ids=["circular", "very deep", "one too deep", "dicts"],
 )
 def test_excessive_nesting_is_rejected(make):
     value = make()
@@ -463,6 +480,7 @@ def test_a_huge_value_is_rejected_before_encoding():
     [
         ("[]", "The payload must be a JSON object, not a list"),
         ("{", "The payload cannot be decoded: JSONDecodeError"),
+        ("{}{}", "The payload cannot be decoded: JSONDecodeError"),
         ('{"a": {"$new": 1}}', "The payload cannot be decoded: KeyError('$new')."),
         ('{"a": {"$uuid": "x"}}', "The payload cannot be decoded: ValueError"),
         ('{"a": {"$uuid": 1}}', "The payload cannot be decoded: "),
@@ -489,9 +507,28 @@ def test_a_result_is_measured_in_bytes():
         encode_result("éé", max_bytes=5)
 
 
-@pytest.mark.parametrize("value", [Decimal("1.50"), date(2026, 7, 1), UUID(int=7), 2.5], ids=repr)
+@pytest.mark.parametrize(
+    "value",
+    [
+        Decimal("1.50"),
+        date(2026, 7, 1),
+        datetime(2026, 7, 1),
+        UUID(int=7),
+        2.5,
+        0,
+        False,
+        None,
+        "7",
+    ],
+    ids=repr,
+)
 def test_a_search_for_its_text_finds_a_stored_value(value):
-    assert json.loads(encode_value(value, "value")) in stored_forms(str(value))
+    assert json.loads(encode_value(value, "value")) in stored_forms(text_of(value))
+
+
+@pytest.mark.parametrize("text", ["NaN", "Infinity"])
+def test_a_search_has_no_number_that_postgresql_rejects(text):
+    assert float not in map(type, stored_forms(text))
 
 
 def test_arguments_of_a_newer_version_cannot_be_read():
@@ -514,3 +551,26 @@ def test_stored_arguments_are_upcast_if_their_job_is_known(declare):
 def test_a_boolean_key_is_not_taken_for_an_integer():
     with pytest.raises(InvalidPayload, match="bool"):
         encode_value({True: "yes"}, "value")
+
+
+@pytest.mark.parametrize(
+    ("payload", "problem"),
+    [([], "list"), ({}, "KeyError"), ({"euros": {"$encrypted": 7}}, "malformed")],
+)
+def test_stored_arguments_that_cannot_be_upcast_are_undecodable(declare, payload, problem):
+    @declare(payload_version=2, upcast=lambda old, version: {"cents": old["euros"] * 100})
+    def pay(cents): ...
+
+    with pytest.raises(UndecodablePayload, match=problem):
+        upcast_arguments(ActiveJob(job_name=pay.name, payload=payload, payload_version=1))
+
+
+def test_a_decoding_error_does_not_quote_the_argument():
+    with pytest.raises(UndecodablePayload) as caught:
+        decode_payload('{"born": {"$date": "canary"}}')
+
+    assert "canary" not in str(caught.value)
+
+
+def test_an_escaped_tag_is_decoded():
+    assert decode_payload(r'{"a": {"\u0024decimal": "1.5"}}') == {"a": Decimal("1.5")}

@@ -482,8 +482,9 @@ class Square:
         (Square, Square(3)),
         (dict[Size, int], {Size.LARGE: 1}),
         (list[Size | None], [Size.LARGE, None]),
+        (tuple[set[Size], frozenset[Size]], ({Size.LARGE}, frozenset({Size.SMALL}))),
     ],
-    ids=["computed field", "enum key", "optional item"],
+    ids=["computed field", "enum key", "optional item", "sets"],
 )
 def test_every_part_of_a_value_is_rebuilt(annotated, seen, annotation, value):
     annotated(annotation).enqueue(value)

@@ -6,7 +6,8 @@ import enum
 import random
 import re
 import uuid
-from datetime import UTC, date, datetime, timedelta
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Literal, NewType
 from zoneinfo import ZoneInfo
@@ -15,7 +16,12 @@ import pytest
 
 from django_pgjobs.admin.jobs.clone_form import ArgumentsForm
 from django_pgjobs.definitions.arguments.code import code_of
-from django_pgjobs.definitions.arguments.typed_text import read_argument, read_arguments, text_of
+from django_pgjobs.definitions.arguments.typed_text import (
+    display,
+    read_argument,
+    read_arguments,
+    text_of,
+)
 from django_pgjobs.parsing import ParseError
 from tests.app import jobs
 
@@ -30,6 +36,7 @@ VALUES = [
     {"a": [1]},
     Decimal("12.50"),
     date(2026, 2, 28),
+    time(3, 30),
     datetime(2026, 2, 28, 3, tzinfo=UTC),
     timedelta(days=1, seconds=3),
     uuid.UUID(int=7),
@@ -84,6 +91,17 @@ def test_random_values_come_back_from_their_text():
         (str | None, "7", "7"),
         (int | None, "7", 7),
         (int | None, "None", None),
+        (int | None, " null ", None),
+        (int | date, "2027-02-28", date(2027, 2, 28)),
+        (int | bytes, "x", "x"),
+        (list[int], "1 2", [1, 2]),
+        (list[int], "100,200", [100, 200]),
+        (list[int], '[null, "1"]', [None, 1]),
+        (list[str], ' ["a,b"]', ["a,b"]),
+        (list[uuid.UUID], "0" * 32, [uuid.UUID(int=0)]),
+        *((kind[int], '["1"]', [1]) for kind in (Sequence, Collection, Iterable)),
+        (Mapping[str, int], '{"a": "7"}', {"a": 7}),
+        (Size, " S ", "s"),
         (int | str, "7", 7),
         (int | str, "007", "007"),
         (NewType("OrderId", int), "7", 7),
@@ -114,6 +132,8 @@ def test_text_is_read_by_the_annotation(annotation, text, meant):
         ("[", list),
         ("1", dict),
         ('{"a": 1', Any),
+        ('["a", 1', Any),
+        ("{a: 1", Any),
     ],
 )
 def test_a_text_of_another_type_is_rejected(text, kind):
@@ -230,3 +250,68 @@ def test_a_space_does_not_split_a_list_of_strings():
 
 def test_the_choice_with_the_same_case_wins():
     assert read_argument(taking(Literal["m", "M"]), "value", "M") == "M"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "current"), [(int | str, "7"), (int | Decimal, Decimal(7))]
+)
+def test_in_a_union_an_edited_value_keeps_its_type(annotation, current):
+    assert type(read_argument(taking(annotation), "value", "8", current)) is type(current)
+
+
+def test_an_empty_value_decides_before_the_default():
+    def handler(code=0): ...
+
+    assert read_argument(handler, "code", "8", current="") == "8"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "meant"),
+    [
+        (int, None, None),
+        (float, 2**53 + 1, 2**53 + 1),
+        (str, uuid.UUID(int=7), str(uuid.UUID(int=7))),
+        (datetime, datetime(2027, 1, 1), datetime(2027, 1, 1, tzinfo=UTC)),
+    ],
+)
+def test_a_decoded_value_is_adapted_without_loss(settings, annotation, value, meant):
+    settings.TIME_ZONE = "UTC"
+
+    assert read_arguments(taking(annotation), {"value": value}) == {"value": meant}
+
+
+def test_an_offset_is_kept_without_time_zone_support(settings):
+    settings.USE_TZ = False
+
+    read = read_argument(taking(datetime), "value", "2027-02-28T03:00+02:00")
+
+    assert read == datetime(2027, 2, 28, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("value", "text"), [("$set", "$set"), (["é", None], '["é", null]'), ((1,), "(1,)")]
+)
+def test_a_value_is_displayed_without_escapes_or_tags(value, text):
+    assert display(value) == text
+
+
+@pytest.mark.parametrize(
+    "value", [{"a": uuid.UUID(int=7)}, (time(3),), {timedelta(1)}, frozenset({date.min})], ids=repr
+)
+def test_code_imports_the_types_of_nested_values(value):
+    code, scope = code_of("shop.gone", None, {"value": value}), {}
+
+    exec(code.replace("enqueue(", "call = ("), scope)  # noqa: S102
+
+    assert scope["call"] == ("shop.gone", {"value": value})
+
+
+def test_code_has_only_the_options_that_differ_from_the_declaration(declare):
+    @declare(name="local", priority=5, max_attempts=2)
+    def local(): ...
+
+    options = {"queue": "default", "priority": 0, "max_attempts": 2, "expires": timedelta(1)}
+    code = code_of("local", local.definition, {}, **options)
+
+    assert code.startswith("import datetime")
+    assert code.endswith("enqueue('local', {}, priority=0, expires=datetime.timedelta(days=1))")
