@@ -61,3 +61,15 @@ def test_the_time_zone_defaults_to_that_of_the_project(settings):
     settings.TIME_ZONE = "Asia/Tokyo"
 
     assert shown("@daily", None, "2026-01-01T00:00Z", 1) == [("2026-01-02 00:00:00 +0900", "")]
+
+
+def test_the_instant_when_clocks_go_back_is_the_second_occurrence():
+    ((_, note),) = shown("0 * * * *", "Europe/Berlin", "2026-10-25T00:30Z", 1)
+
+    assert re.search(r"02:00 .*is the second", note)
+
+
+def test_the_zone_in_the_expression_applies():
+    assert shown("TZ=Asia/Tokyo @daily", None, "2026-01-01T00:00Z", 1) == [
+        ("2026-01-02 00:00:00 +0900", "")
+    ]

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from threading import Event
 
 import pytest
 
-from django_pgjobs import JobContext
+from django_pgjobs import JobContext, schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.definitions.schedules.slots import Defaults, ScheduledSlot, firing_of
 from django_pgjobs.maintenance.cron.due import Missed
@@ -68,3 +68,62 @@ def test_a_scheduled_run_takes_the_unique_key_unless_it_is_debounced(declare, op
     firing = firing_of(1, "daily", HOURS[3], registry.get(rebuild.name), DEFAULTS)
 
     assert firing.idempotency_key == key
+
+
+def test_a_schedule_stores_each_option_in_place_of_its_jobs(declare):
+    @declare(queue="usual", priority=1, max_attempts=9, payload_version=2)
+    def report(kind): ...
+
+    options = {
+        "timezone": "Asia/Tokyo",
+        "priority": 2,
+        "max_attempts": 3,
+        "catch_up": "collapse",
+        "catch_up_limit": 1000,
+        "overlap": "skip",
+        "jitter": timedelta(hours=24),
+        "expires": timedelta(days=36_525),
+    }
+    schedule(report, cron="@daily", queue="own", arguments={"kind": "a"}, **options)
+
+    assert registry.schedules[-1].columns(default_timezone="UTC") == options | {
+        "job_name": report.name,
+        "cron_expression": "@daily",
+        "queue_name": "own",
+        "payload": {"kind": "a"},
+        "payload_version": 2,
+    }
+
+
+def test_a_schedule_inherits_the_options_of_its_job(declare):
+    @declare(cron="@daily", priority=1, max_attempts=9, catch_up_limit=1)
+    def report(): ...
+
+    columns = registry.schedules[-1].columns(default_timezone="Asia/Tokyo")
+
+    assert (columns["priority"], columns["max_attempts"], columns["timezone"]) == (
+        1,
+        9,
+        "Asia/Tokyo",
+    )
+
+
+def test_a_run_gets_the_key_order_of_the_schedule_with_its_name_and_arguments(declare):
+    @declare
+    def report(**columns): ...
+
+    schedule(report, cron="@daily", name="other", arguments={"a": 1, "b": 2})
+    schedule(report, cron="@daily", name="daily", arguments={"a": 0, "b": 0}, tenant=1)
+    schedule(report, cron="@daily", name="daily", arguments={"b": 2, "a": 1}, tenant=2)
+
+    firing = firing_of(
+        1,
+        "daily",
+        None,
+        report.definition,
+        DEFAULTS,
+        payload='{"a": 1, "b": 2}',
+        declared=registry.schedules,
+    )
+
+    assert '"key_order":"1,0"' in firing.meta

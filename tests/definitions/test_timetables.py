@@ -182,6 +182,9 @@ class TestLatest:
     def test_the_last_of_many(self):
         assert self.latest("*/10 * * * *", 2, days=900) == (["06-15 12:20", "06-15 12:30"], False)
 
+    def test_the_last_of_a_burst_that_lies_far_back(self):
+        assert self.latest("0-5 0 * * *", 2, days=3) == (["06-15 00:04", "06-15 00:05"], False)
+
     def test_none(self):
         assert self.latest("0 0 1 1 *", 2, days=100) == ([], True)
 
