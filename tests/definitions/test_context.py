@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from threading import Event
 
 import pytest
 from asgiref.sync import async_to_sync
 
-from django_pgjobs import ChunkedJob, JobContext
+from django_pgjobs import Cancel, ChunkedJob, JobContext
 from django_pgjobs.definitions.attempts import timeouts
-from django_pgjobs.definitions.attempts.context import StopReason, captured_log, tell_to_stop
+from django_pgjobs.definitions.attempts.context import (
+    StopReason,
+    captured_log,
+    has_seen_stop,
+    tell_to_stop,
+)
 from django_pgjobs.definitions.attempts.logs import AttemptLog
+from django_pgjobs.exceptions import PayloadTooLarge
 from tests import factories
 from tests.store import rows
 
@@ -105,3 +112,38 @@ def test_every_kind_of_progress_extends_the_time_left(tables, monkeypatch, kind,
     act(context)
 
     assert context.time_left > timedelta(hours=1)
+
+
+def test_a_stop_counts_as_seen_only_after_the_handler_has_asked():
+    context = JobContext(id=1, name="n", _stopping=Event())
+    assert (context.is_cancelled, context.is_stopping) == (False, False)
+
+    tell_to_stop(context, StopReason.ISOLATED)
+
+    assert not has_seen_stop(context)
+    assert context.is_cancelled
+    assert has_seen_stop(context)
+
+
+def test_completing_a_job_of_a_chunk_with_an_outcome_ends_it_so():
+    job, outcome = ChunkedJob(id=1, name="n"), Cancel()
+
+    job.complete(outcome)
+
+    assert job.outcome is outcome
+
+
+def test_the_repr_hides_the_arguments_and_the_meta():
+    assert "canary" not in repr(
+        JobContext(id=1, name="n", arguments={"a": "canary"}, _meta='"canary"')
+    )
+
+
+@pytest.mark.parametrize(("setting", "limit"), [(1000, 2**20), (2**21, 2**21)])
+def test_a_cursor_may_take_a_megabyte_or_as_much_as_a_payload(settings, setting, limit):
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": setting}
+
+    with pytest.raises(PayloadTooLarge) as caught:
+        JobContext(id=1, name="n").save_cursor("x" * 2**22)
+
+    assert caught.value.limit == limit

@@ -13,8 +13,12 @@ from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
+    chain_of,
     class_path,
+    families_of,
     fingerprint_of,
+    fingerprint_of_refusal,
+    http_status_in,
     message_of,
     storable,
     traceback_of,
@@ -228,3 +232,33 @@ def test_stderr_is_left_out_if_the_stored_arguments_were_encrypted(has_encrypted
     text = with_stderr("", CalledProcessError(1, "pay", stderr="No account DE02"), context)
 
     assert ("DE02" in text) is not has_encrypted
+
+
+def test_a_chain_has_each_cause_context_and_member_once():
+    first, second, cause, context = (ValueError(number) for number in range(4))
+    group = ExceptionGroup("both", [first, second])
+    second.__cause__, second.__context__, cause.__cause__ = cause, context, group
+
+    assert sorted(chain_of(group), key=str) == [first, second, cause, context, group]
+
+
+def test_a_fingerprint_distinguishes_classes_that_differ_in_digits():
+    first, second = (fingerprint_of(type(name, (Exception,), {})()) for name in ("E403", "E404"))
+
+    assert first != second
+    assert families_of(first)[-1] == families_of(second)[-1]
+
+
+@pytest.mark.parametrize(("status", "found"), [(299, ""), (300, "300"), (599, "599"), (600, "")])
+def test_only_an_unsuccessful_status_is_part_of_a_fingerprint(status, found):
+    error = ValueError()
+    error.status = status
+
+    fingerprint = fingerprint_of(error, "export")
+
+    assert fingerprint == fingerprint_of(ValueError(), "export") + found
+    assert http_status_in(fingerprint) == found
+
+
+def test_refusals_are_grouped_by_their_error_and_their_job():
+    assert len({fingerprint_of_refusal(error, job) for error in "ab" for job in "cd"}) == 4

@@ -26,3 +26,7 @@ def test_the_total_length_is_limited():
 
 def test_a_nul_character_is_escaped():
     assert kept("a\x00") == ["a\\x00"]
+
+
+def test_a_long_entry_displaces_as_many_as_necessary():
+    assert kept("a", "b", "x" * MAX_CHARACTERS) == ["… 2 earlier …", "x" * MAX_CHARACTERS]

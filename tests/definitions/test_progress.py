@@ -125,7 +125,10 @@ def test_a_progress_timeout_replaces_the_default_timeout(settings):
     )
 
 
-@pytest.mark.parametrize(("current", "total", "percent"), [(-1, 2, 0), (3, 2, 100), (0, 0, None)])
+@pytest.mark.parametrize(
+    ("current", "total", "percent"),
+    [(-1, 2, 0), (3, 2, 100), (999, 1000, 99), (1, None, None), (0, 0, None)],
+)
 def test_the_percentage_stays_within_its_range(current, total, percent):
     assert JobProgress(current, total).percent == percent
 
@@ -159,3 +162,24 @@ def test_progress_extends_only_the_default_timeout(settings, timeout):
     definition = JobDefinition(name="x", function=export, timeout=timeout)
 
     assert definition.progress_extends_timeout is (timeout is None)
+
+
+def test_the_bounds_of_progress_are_accepted():
+    job = context()
+
+    job.progress(-(10**15), 10**15)
+
+    assert stored(job) == {"current": -(10**15), "total": 10**15}
+
+
+def test_a_new_message_restarts_the_timeout_and_its_grace_period(monkeypatch):
+    times = [0]
+    monkeypatch.setattr(timeouts, "monotonic", lambda: times[-1])
+    job = JobContext(id=1, name="n", _expires_at=10, _overtime=timeouts.Overtime(10))
+    job.progress(1, message="reading")
+    times.append(5)
+
+    job.progress(1, message="writing")
+
+    times.append(20)
+    assert [timeouts.has_timed_out(job, since=grace) for grace in (5, 6)] == [True, False]
