@@ -94,8 +94,9 @@ def test_migrate_stores_the_schedules_of_discovered_modules(deploy, modules):
         lambda: "nightly" in registry,
         lambda: "nightly" in registry.names,
         lambda: "nightly" in [one.name for one in registry],
+        lambda: registry.schedules,
     ],
-    ids=["find", "load", "get", "in", "names", "iteration"],
+    ids=["find", "load", "get", "in", "names", "iteration", "schedules"],
 )
 def test_every_lookup_knows_the_jobs_of_tasks_modules(deploy, knows):
     deploy(tasks=NIGHTLY)

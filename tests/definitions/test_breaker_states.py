@@ -60,3 +60,12 @@ def test_the_reason_reports_the_outcomes():
     change = due_change(breaker_state(failures=3, successes=1))
 
     assert change.reason == "3 of 4 attempts failed in 60 s."
+
+
+@pytest.mark.parametrize(
+    ("state", "pause"), [("closed", 5 * MINUTE), ("half_open", 5 * MINUTE), ("open", timedelta(0))]
+)
+def test_only_opening_starts_the_cooldown(state, pause):
+    change = due_change(breaker_state(state=state, failures=4, is_due=True, cooldown=5 * MINUTE))
+
+    assert (change.from_states, change.pause) == ([state], pause)

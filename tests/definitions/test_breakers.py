@@ -142,3 +142,38 @@ def test_the_registry_lists_a_breaker_with_all_its_options():
     (listed,) = registry.breakers()
 
     assert {name: getattr(listed, name) for name in options} == options
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {
+            "name": "x" * 200,
+            "failure_ratio": 1,
+            "period": 60 * MINUTE,
+            "cooldown": timedelta(days=1),
+        },
+        {"name": "x", "minimum": 1, "period": SECOND, "probes": 1_000_000},
+    ],
+    ids=["longest", "shortest"],
+)
+def test_the_bounds_of_a_breaker_are_accepted(options):
+    assert Breaker(**options).period == options["period"]
+
+
+def test_a_name_may_begin_like_that_of_a_keyed_breaker():
+    registry = Registry()
+
+    registry.add(define(breaker=Breaker("bank", per_tenant=True)))
+    registry.add(define("y", other, breaker="banking", former_names="z"))
+
+    assert [one.job_names for one in registry.breakers()] == [["x"], ["y", "z"]]
+
+
+@pytest.mark.parametrize(("per_tenant", "name"), [(False, "bank/7"), (True, "bank/tenant 5,7")])
+def test_the_key_of_an_omitted_argument_is_its_default(per_tenant, name):
+    def pay(branch=7): ...
+
+    breaker = Breaker("bank", by="branch", per_tenant=per_tenant)
+
+    assert breaker.name_for(5, define("x", pay, breaker=breaker).encoded_arguments("{}")) == name

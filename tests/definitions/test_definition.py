@@ -12,6 +12,7 @@ import pytest
 
 import django_pgjobs
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.arguments.codec import Typed
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload
 
@@ -62,6 +63,7 @@ def test_a_name_that_cannot_be_stored_is_rejected(rejected, name):
         *(("payload_version", value, "32767") for value in (0, 32_768, True, 1.0)),
         *(("schema", value, "dataclass") for value in (dict, "Order")),
         ("upcast", "upgrade", "function"),
+        *((flag, 1, "True or False") for flag in ("atomic", "large_payload")),
         ("keep_logs", "some", "'failed'"),
         ("pool", "gevent", "'threads', 'async', 'processes'"),
         ("pool", "async", "async def"),
@@ -90,6 +92,7 @@ def test_the_bounds_of_options_are_accepted():
     )
 
     assert (definition.priority, definition.max_attempts) == (-32_767, 10_000)
+    assert define(priority=32_767, unique_for=timedelta(days=36_525)).priority == 32_767
 
 
 # Functions
@@ -374,6 +377,10 @@ def test_only_a_foreign_task_with_one_attempt_runs_at_most_once(max_attempts):
     [
         {"unique_by": 7},
         {"unique_for": 0},
+        {"unique_by": ["left", 7]},
+        {"debounce": 0},
+        {"debounce_at_most": 0, "debounce": 5},
+        {"unique_for": timedelta(days=36_526)},
         {"unique_for": 60, "debounce": 5},
         {"debounce_at_most": 60, "unique_by": "left"},
     ],
@@ -390,10 +397,11 @@ def test_debounce_at_most_alone_is_not_blamed_on_the_handler(rejected):
     assert "**kwargs" not in message
 
 
-def test_a_debounced_handler_of_any_arguments_needs_unique_by(rejected):
+def test_a_unique_handler_of_any_arguments_needs_unique_by(rejected):
     def collect(**options): ...
 
     assert "unique_by" in rejected(collect, debounce=5)
+    assert "unique_by" in rejected(collect, unique_for=5)
 
 
 @pytest.mark.parametrize(
@@ -419,8 +427,68 @@ def test_a_failure_hook_cannot_require_an_optional_argument(rejected):
     assert "'right'" in rejected(on_failure=define(undo, name="undo"))
 
 
-def test_an_async_generator_is_no_handler(rejected):
-    async def stream():
-        yield
+def test_a_failure_hook_may_require_what_a_schema_or_kwargs_can_supply():
+    def collect(**options): ...
 
-    assert "generator" in rejected(stream)
+    def move(x, y=0): ...
+
+    hook = define(take_point, name="undo")
+
+    assert define(collect, on_failure=hook).on_failure is hook
+    assert define(move, schema=Point, on_failure=hook).on_failure is hook
+
+
+def test_upcast_must_be_synchronous(rejected):
+    async def upcast(arguments, version): ...
+
+    assert "synchronous" in rejected(payload_version=2, upcast=upcast)
+
+
+@pytest.mark.parametrize(("version", "left"), [(1, 1), (2, 2), (3, "stored")])
+def test_upcast_gets_only_older_versions(version, left):
+    definition = define(payload_version=3, upcast=lambda arguments, version: {"left": version})
+
+    assert definition.upcasted({"left": "stored"}, version) == {"left": left}
+
+
+def test_upcast_turns_no_plain_value_into_an_object():
+    def draw(start: Point, end: Point, width: int): ...
+
+    definition = define(draw, payload_version=2, upcast=lambda old, version: old | {"width": 1})
+    stored = {"start": Typed({"x": 1}), "end": {"x": 2}}
+
+    assert definition.upcasted(stored, 1) == stored | {"width": 1}
+
+
+def test_a_field_that_a_dataclass_lacks_is_rejected():
+    with pytest.raises(InvalidPayload, match="'left'"):
+        define(schema=Point).bind((1,), {})
+
+
+def test_a_positional_argument_is_not_dropped_beside_a_full_set_of_keywords():
+    with pytest.raises(InvalidPayload, match="'left'"):
+        define().bind((1,), {"left": 2, "right": 3})
+
+
+def test_a_local_function_may_have_a_parameter_named_cls():
+    def enroll(cls): ...
+
+    assert define(enroll).parameters == ("cls",)
+
+
+@pytest.mark.parametrize("size", [2, 500])
+def test_the_bounds_of_a_chunk_are_accepted(size):
+    assert define(take_number, chunk=size).chunk == size
+
+
+@pytest.mark.parametrize(
+    ("timeout", "effective"),
+    [(None, timedelta(hours=1)), (False, None), (5, timedelta(seconds=5))],
+)
+def test_a_job_can_override_the_default_timeout_or_opt_out(settings, timeout, effective):
+    settings.PGJOBS = {"DEFAULT_TIMEOUT": "1 hour", "PROGRESS_EXTENDS_TIMEOUT": False}
+
+    definition = define(timeout=timeout)
+
+    assert definition.effective_timeout == effective
+    assert not definition.progress_extends_timeout

@@ -208,6 +208,12 @@ def test_a_group_is_named_by_its_arguments():
     ("values", "keys"),
     [
         ([7, "7", 7.0, Decimal("7.00")], 1),
+        ([0, "0"], 1),
+        ([2**63 - 1, str(2**63 - 1)], 1),
+        ([1, 1.5, Decimal("1.5")], 2),
+        ([[7], ["7"]], 2),
+        ([{"9", 10}, {9, "10"}], 1),
+        ([datetime.fromisoformat(at) for at in ("0001-01-01T00:00+01", "9999-12-31T23:30-01")], 2),
         ([Decimal("1.1"), Decimal("1.10")], 1),
         ([UUID(int=7), str(UUID(int=7))], 1),
         ([datetime.fromisoformat(f"2026-03-01T{time}") for time in ("12:00Z", "13:00+01")], 1),
@@ -224,3 +230,37 @@ def test_a_value_has_one_key_however_it_is_written(values, keys):
 
 def test_an_exhausted_limit_does_not_hide_another_error_of_its_group():
     assert exhaustion_in(ExceptionGroup("both", [LimitExhausted("bank"), ValueError()])) is None
+
+
+def test_the_longest_exhaustion_of_nested_groups_applies():
+    short, long = LimitExhausted("bank", 5), LimitExhausted("bank", 60)
+
+    assert exhaustion_in(BaseExceptionGroup("", [short, BaseExceptionGroup("", [long])])) is long
+
+
+@pytest.mark.parametrize("unit", ["second", "minute", "hour", "day"])
+def test_a_rate_of_zero_is_declared_with_its_period(unit):
+    declared = Limit("x" * 255, **{f"per_{unit}": 0}).declared
+
+    assert (declared.per_period, declared.period) == (0, timedelta(**{f"{unit}s": 1}))
+
+
+def test_the_concurrency_of_a_job_adds_to_its_limits():
+    bank = Limit("bank", per_day=2**31 - 1)
+
+    assert declare("a", limits=bank, at_a_time=0).limits == (bank, Limit("a", concurrency=0))
+
+
+@pytest.mark.parametrize(("extra", "is_hashed"), [("", False), ("x", True)])
+def test_a_key_is_hashed_beyond_200_bytes(extra, is_hashed):
+    gate = Limit("x", concurrency=1, by="customer").gate_of(0, {"customer": "é" * 99 + extra})
+
+    assert ("é" not in gate) is is_hashed
+
+
+def test_a_key_may_use_an_omitted_one_of_kwargs():
+    def collect(**options): ...
+
+    definition = JobDefinition(name="x", function=collect, group_by="customer")
+
+    assert definition.group_of("{}") == "customer=null"

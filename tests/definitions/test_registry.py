@@ -6,6 +6,7 @@ from types import FunctionType
 
 import pytest
 
+from django_pgjobs import Breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.exceptions import DuplicateJobName, UnknownJob
@@ -172,3 +173,54 @@ def test_a_failure_hook_has_its_own_payload_version(empty):
     empty.add(JobDefinition(name="mail", function=send, payload_version=2, on_failure=hook))
 
     assert [one.version for one in empty.hooks(queue="default", max_attempts=3)] == [1]
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [({}, ("usual", 0, 3)), ({"queue": "own", "priority": 5, "max_attempts": 9}, ("own", 5, 9))],
+)
+def test_a_failure_hook_has_its_own_options_under_every_name(empty, options, expected):
+    hook = JobDefinition(name="undo", function=post, **options)
+    of_job = {"queue": "mail", "priority": 1, "max_attempts": 1, "former_names": "letter"}
+    empty.add(JobDefinition(name="mail", function=send, on_failure=hook, **of_job))
+
+    hooks = empty.hooks(queue="usual", max_attempts=3)
+
+    assert [one.job_name for one in hooks] == ["mail", "letter"]
+    assert {(one.queue, one.priority, one.max_attempts) for one in hooks} == {expected}
+
+
+def test_a_reloaded_job_may_change_its_limit_and_its_breaker(empty):
+    for number in (1, 2):
+        breaker = Breaker("smtp", probes=number)
+        empty.add(JobDefinition(name="mail", function=send, at_a_time=number, breaker=breaker))
+
+    assert (empty.limits()[0].at_a_time, empty.breakers()[0].probes) == (2, 2)
+
+
+def test_every_addition_and_removal_changes_the_version(empty):
+    versions = {empty.version}
+
+    for change in (empty.add, empty.remove, empty.add):
+        change(define(send))
+        versions.add(empty.version)
+
+    assert len(versions) == 4
+
+
+def test_each_finder_is_asked_for_an_unknown_name(empty):
+    definition = define(send)
+    empty.finders += [{}.get, {"mail": definition}.get]
+
+    assert (empty.find("mail"), empty.load("mail")) == (None, definition)
+
+
+def test_a_worker_runs_each_discoverer_once(empty):
+    calls = []
+    empty.discoverer = lambda _: calls.append("modules") or []
+    empty.worker_discoverer = lambda _: calls.append("worker")
+
+    empty.discover_as_worker()
+    empty.discover_as_worker()
+
+    assert calls == ["modules", "worker"]

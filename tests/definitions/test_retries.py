@@ -18,6 +18,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.retries import chosen_delay, may_succeed, retry_duration
 from django_pgjobs.exceptions import (
     InvalidHandler,
+    InvalidOption,
     InvalidPayload,
     JobTimeout,
     LeaseLost,
@@ -64,6 +65,10 @@ def database_error(kind, cause, message="no"):
         psycopg.errors.SyntaxError("no"),
         UndecodablePayload("no"),
         InvalidPayload("no"),
+        InvalidHandler("no"),
+        InvalidOption("no"),
+        psycopg.NotSupportedError("no"),
+        pydantic.PydanticUserError("no", code=None),
         SlowValidation("slow"),
         ExceptionGroup("no", [django.core.exceptions.ValidationError("no")]),
     ],
@@ -107,6 +112,8 @@ def test_transient_and_unknown_errors_are_retried(error):
         psycopg.errors.UndefinedTable,
         psycopg.errors.UndefinedColumn,
         psycopg.errors.UndefinedFunction,
+        psycopg.errors.UndefinedObject,
+        psycopg.errors.InvalidSchemaName,
         psycopg.errors.InsufficientPrivilege,
         psycopg.errors.InvalidSqlStatementName,
         psycopg.errors.DuplicatePreparedStatement,
@@ -250,3 +257,14 @@ def test_retry_on_applies_to_the_members_of_a_group():
 )
 def test_the_retry_duration_is_the_average_sum_of_the_delays(policy, duration):
     assert retry_duration(policy, max_attempts=4) == duration
+
+
+@pytest.mark.parametrize("delay", [0, 0.5, "5s", LONGEST_DURATION])
+def test_any_duration_within_the_bounds_is_a_backoff(delay):
+    fixed = chosen_delay(define(backoff=delay).backoff, 1, ValueError())
+
+    assert fixed == Backoff(base=delay, cap=delay).cap
+
+
+def test_the_backoff_of_a_late_attempt_does_not_overflow():
+    assert retry_duration(Backoff(base=2, cap=2), max_attempts=1101) == 1100 * SECOND
