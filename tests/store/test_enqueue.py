@@ -358,3 +358,12 @@ class TestCopyJobs:
         ids = first.ids + second.ids
         assert ids == sorted(set(ids))
         assert len(ids) == 5
+
+
+def test_a_copy_ages_each_job_as_its_own_queue_does():
+    for queue, minutes in (("a", 1), ("b", 2)):
+        factories.QueueConfigFactory(queue_name=queue, priority_aging=minutes * MINUTE)
+
+    copy_jobs(connection, [new_job(queue=queue, priority=1) for queue in "ab"])
+
+    assert [job.priority_worth for job in ActiveJob.objects.order_by("id")] == [60_000, 120_000]

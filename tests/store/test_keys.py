@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import pytest
 from django.db import connection
@@ -215,3 +216,99 @@ def test_a_merged_call_removes_only_the_positions_of_its_job():
     replacement.replace_jobs(connection, {job.id: moved})
 
     assert select("job_id", "job_places") == [other.id]
+
+
+@pytest.mark.parametrize(
+    ("fields", "state"),
+    [
+        ({"meta": {"former_key": "k"}}, "expired"),
+        ({"status": "blocked", "held_by": "key superseded"}, "expired"),
+        ({"started_at": PAST, "expires_at": PAST}, "started"),
+    ],
+    ids=str,
+)
+def test_a_superseded_or_started_duplicate_is_not_waiting(fields, state):
+    job = pending_job(**fields)
+    rows.add_position(KEY_GATE, job.id, 1)
+
+    (found,) = keys.find_duplicates(connection, [new_job()], starts_within=HOUR, own_id=None)
+
+    assert (found.state, found.holds_key) == (state, False)
+
+
+def test_a_fresh_claim_is_running_if_it_is_the_caller_or_the_clock_was_set_back():
+    own, _ = running_job(idempotency_key="a"), running_job(idempotency_key="b")
+    running_job(idempotency_key="c", locked_at=FUTURE)
+    jobs = [new_job(idempotency_key=key) for key in "abc"]
+
+    found = keys.find_duplicates(connection, jobs, starts_within=HOUR, own_id=own.id)
+
+    assert {one.position: one.state for one in found} == {1: "running", 2: "claimed", 3: "running"}
+
+
+@pytest.mark.parametrize("release", [keys.give_up_keys, keys.release_keys])
+def test_a_job_that_loses_its_key_notes_it_beside_its_other_meta(release):
+    job = pending_job(idempotency_key="k", expires_at=PAST, meta={"tags": ["a"]})
+
+    release(connection, [job.id])
+
+    job.refresh_from_db()
+    assert (job.idempotency_key, job.meta) == (None, {"tags": ["a"], "expired_key": "k"})
+
+
+def test_the_record_of_the_latest_job_is_renewed_for_as_long_as_a_redrive_is_possible(settings):
+    settings.PGJOBS = {"HISTORY_RETENTION": timedelta(days=90)}
+    job = debounced_job(1, running_job)
+    for gate in (KEY_GATE, DEBOUNCE_GATE):
+        rows.add_key(OTHER, idempotency_key=gate, expires_at=PAST)
+
+    keys.keep_latest(connection, [new_job()], [job.id])
+    keys.keep_debounced(connection, [job.id])
+
+    assert (
+        select("job_id, extract(day FROM expires_at - taken_at)", "job_keys") == [(job.id, 92)] * 2
+    )
+
+
+def test_a_history_that_is_kept_forever_can_always_be_redriven(settings):
+    settings.PGJOBS = {"HISTORY_RETENTION": None}
+
+    assert keys.redrivable_for() > timedelta(days=36_500)
+
+
+def test_a_replace_exempts_all_the_jobs_that_it_has_changed():
+    old, *changed = ids(running_job(meta={"key_gate": KEY_GATE}) for _ in range(4))
+
+    keys.keep_latest(connection, [new_job()], changed[:1], {changed[0]: changed[1:]})
+
+    assert replacement.find_superseded(connection, [old, *changed]) == [old]
+
+
+def test_a_period_counts_only_for_a_throttled_job_but_an_unfinished_holder_always_does():
+    finished, waiting = completed_job().id, pending_job(idempotency_key="other").id
+    rows.add_key(finished)
+    policy = KeyPolicy(period=HOUR)
+    jobs = [
+        new_job(),
+        *(new_job(key_policy=policy, idempotency_key=key) for key in ("k", "other")),
+    ]
+
+    assert keys.find_holders(connection, jobs) == {1: None, 2: finished, 3: waiting}
+
+
+def test_only_waiting_debounced_jobs_with_other_arguments_are_outdated():
+    _, waiting = debounced_job(1, running_job), debounced_job(2)
+    rows.add_position(DEBOUNCE_GATE, pending_job(payload={"call": 4}).id, 3)
+    latest = debounced_job(4, group_key="g")
+
+    outdated = keys.lock_outdated(connection, [latest.id])
+
+    assert [(one.id, one.group_key) for one in outdated] == [(waiting.id, "g")]
+
+
+def test_a_finished_debounced_job_is_forgotten_without_the_others():
+    waiting, _ = debounced_job(1), debounced_job(2, completed_job)
+
+    assert keys.find_by_key(connection, DEBOUNCED) == waiting.id
+    keys.lock_debounced(connection, [DEBOUNCED])
+    assert select("job_id", "job_places") == [waiting.id]
