@@ -9,13 +9,15 @@ from datetime import timedelta
 
 import pytest
 from asgiref.sync import async_to_sync
+from django.contrib.auth import get_user_model
 from django.db import connection, connections, transaction
 from django.test.utils import CaptureQueriesContext
 
-from django_pgjobs import EnqueuedJob, aget_job, enqueue_batch, get_job
+from django_pgjobs import EnqueuedJob, aget_job, enqueue_batch, get_job, get_jobs
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.producer.handles import job_states
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app import jobs
@@ -224,9 +226,10 @@ def test_cancelling_a_running_job_returns_true(db):
     assert get_job(factories.running_job().id).cancel()
 
 
-def test_an_async_wait_without_time_checks_once(db):
+def test_a_wait_without_time_checks_once(db):
     job = get_job(factories.completed_job().id)
 
+    assert job.wait(0)
     assert async_to_sync(job.async_wait)(0)
 
 
@@ -241,3 +244,44 @@ def test_true_is_not_the_id_one(db):
 
     with pytest.raises(JobNotFound):
         get_job(True)
+
+
+def test_a_handle_records_who_cancelled_and_redrove_its_job(db):
+    user = get_user_model().objects.create_superuser("ada")
+    job = jobs.noop.enqueue()
+
+    async_to_sync(job.acancel)(user=user)
+    async_to_sync(job.aredrive)(user=user)
+
+    assert [one.actor for one in AuditEntry.objects.all()] == ["ada", "ada"]
+    assert not job.redrive()
+
+
+def test_sending_and_an_async_refresh_discard_the_cached_state(db):
+    job = jobs.noop.enqueue()
+    sender, reader = get_job(job.id), get_job(job.id)
+    job.cancel()
+
+    assert sender.send("paid") is False
+    async_to_sync(reader.arefresh)()
+
+    assert sender.status == reader.status == "cancelled"
+
+
+def test_a_lookup_in_several_statements_returns_all_jobs_in_the_given_order(db, monkeypatch):
+    monkeypatch.setattr(job_states, "_BATCH_SIZE", 2)
+    ids = [jobs.noop.enqueue().id for _ in range(3)][::-1]
+
+    assert list(get_jobs([*ids, None, float("inf"), 2**63])) == ids
+
+
+@pytest.mark.parametrize("job_id", [12, "12", b"12"], ids=repr)
+def test_a_bulk_lookup_rejects_a_single_id(job_id):
+    with pytest.raises(TypeError, match="list of ids"):
+        get_jobs(job_id)
+
+
+def test_zero_is_a_message_key(db):
+    job = jobs.noop.enqueue()
+
+    assert [job.send("paid", key=key) for key in (1, 0, 0)] == [True, True, False]
