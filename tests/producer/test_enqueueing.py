@@ -191,20 +191,20 @@ def test_a_key_taken_in_the_same_transaction_returns_that_job(tables):
     ],
     ids=["key", "tenant", "job", "none"],
 )
-def test_a_key_is_scoped_to_a_tenant_and_a_job_name(tables, other):
+def test_a_key_is_scoped_to_a_tenant_and_a_job_name(db, other):
     keyed.enqueue()
 
     assert other.enqueue().created
 
 
-def test_the_queue_is_not_part_of_a_key(tables):
+def test_the_queue_is_not_part_of_a_key(db):
     keyed.enqueue()
 
     assert not keyed.using(queue="other", priority=9).enqueue().created
 
 
 @pytest.mark.parametrize("status", [JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE])
-def test_a_waiting_job_holds_its_key(tables, status):
+def test_a_waiting_job_holds_its_key(db, status):
     holder = factories.waiting_job(status, due_in=timedelta(hours=1), idempotency_key="k")
 
     assert keyed.enqueue() == EnqueuedJob(holder.id, "tests.noop", created=False)
@@ -388,7 +388,7 @@ def prepared(numbers, job=echo):
 
 
 @pytest.mark.parametrize("size", [1, 2, COPY_FROM - 1, COPY_FROM, COPY_FROM + 1])
-def test_results_are_in_the_order_of_the_jobs(tables, size):
+def test_results_are_in_the_order_of_the_jobs(db, size):
     enqueued = enqueue_many(prepared(range(size)))
 
     payloads = dict(ActiveJob.objects.values_list("id", "payload"))
@@ -403,13 +403,13 @@ def test_an_empty_list_runs_no_query(django_assert_num_queries, db):
         assert enqueue_many(iter(())) == []
 
 
-def test_jobs_may_come_from_a_generator(tables):
+def test_jobs_may_come_from_a_generator(db):
     enqueued = enqueue_many(add.prepare(number) for number in range(3))
 
     assert len(enqueued) == 3
 
 
-def test_one_prepared_job_may_be_enqueued_again(tables):
+def test_one_prepared_job_may_be_enqueued_again(db):
     one = noop.prepare()
 
     assert len({job.id for job in enqueue_many([one, one])}) == 2
@@ -429,7 +429,7 @@ def test_a_bulk_insert_of_1000_with_500_duplicates_makes_500_jobs(tables):
     assert sorted(values) == list(range(500))
 
 
-def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(tables):
+def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(db):
     holder = noop.using(idempotency_key="taken").enqueue()
     plain, free, taken = (
         noop,
@@ -447,7 +447,7 @@ def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(tables):
     assert ActiveJob.objects.count() == 5
 
 
-def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(tables):
+def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(db):
     keys = ["b", "c", "a", None, "0"]
 
     enqueued = enqueue_many([noop.using(idempotency_key=key).prepare() for key in keys])
@@ -456,7 +456,7 @@ def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(tables):
 
 
 @pytest.mark.parametrize("size", [3, COPY_FROM], ids=["INSERT", "COPY"])
-def test_a_bulk_insert_writes_what_single_jobs_write(tables, size):
+def test_a_bulk_insert_writes_what_single_jobs_write(db, size):
     at = datetime(2100, 1, 1, tzinfo=UTC)
     kinds = [
         send.using(tags=["a", "\\N\t\n\\"]).prepare("\\.\n\t\b\\x", subject="é\u2028'\""),
@@ -516,11 +516,12 @@ def test_a_copy_needs_no_time_zone_support(tables, settings, zone):
 
 
 @pytest.mark.parametrize(
-    "size", [3, COPY_FROM, INSERT_AT_MOST + 1], ids=["INSERT", "COPY", "second INSERT"]
+    "size", [3, COPY_FROM, COPY_FROM + 1], ids=["INSERT", "COPY", "second INSERT"]
 )
-def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, size):
+def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, monkeypatch, size):
+    monkeypatch.setattr(key_order, "INSERT_AT_MOST", COPY_FROM)
     jobs = [noop.prepare()] * size
-    if size > INSERT_AT_MOST:
+    if size > COPY_FROM:
         jobs[0] = keyed.prepare()
     jobs[-1] = PreparedJob(dataclasses.replace(noop.prepare().row, max_attempts=10_001))
 

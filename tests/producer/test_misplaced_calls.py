@@ -19,7 +19,9 @@ WAITS = {
 
 
 @pytest.mark.parametrize("wait", WAITS)
-def test_a_wait_in_a_handler_warns_once(connection, declare, caplog, wait):
+def test_a_wait_in_a_handler_warns_once(connection, declare, caplog, monkeypatch, wait):
+    monkeypatch.setattr("django_pgjobs.producer.handles.following.POLL_EVERY", 0)
+
     @declare
     def child(): ...
 
