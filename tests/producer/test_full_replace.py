@@ -328,3 +328,18 @@ def test_a_duplicate_that_failed_during_the_call_stays_a_parent(payroll):
     run_jobs()
 
     assert added.status == "completed"
+
+
+def test_a_child_that_replaces_its_workflow_is_not_cancelled_with_it(declare):
+    @declare
+    def child(context: JobContext) -> str:
+        workflow.using(replace=True, delay="1d").enqueue()
+        return context.step("finish", lambda: "done")
+
+    @declare(unique_by=[])
+    def workflow(context: JobContext) -> None:
+        context.wait_for_job("child", context.step("spawn", lambda: child.enqueue().id))
+
+    workflow.enqueue()
+
+    assert run_jobs()[-1].result == "done"

@@ -137,3 +137,15 @@ def test_the_functions_work_behind_a_pooler(pooled_url):
             enqueue_job_and_wake(client, job)
 
     assert query("SELECT count(*) FROM jobs_active") == [(4,)]
+
+
+def test_a_large_bulk_insert_works_under_row_level_security(monkeypatch):
+    monkeypatch.setattr("django_pgjobs.store.enqueue._ROWS_AT_ONCE", 40)
+    with connection.cursor() as cursor:
+        role = create_role(cursor, "producer")
+    query(f"SET LOCAL ROLE {role}; SET LOCAL app.tenant_id = 7")
+
+    jobs = enqueue_many(noop.using(tenant=7, priority=n).prepare() for n in range(COPY_FROM))
+
+    query("RESET ROLE")
+    assert query("SELECT id FROM jobs_active ORDER BY priority") == [(job.id,) for job in jobs]

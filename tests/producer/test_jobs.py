@@ -331,3 +331,34 @@ def test_a_batch_keeps_its_name_which_must_be_text(db):
         enqueue_batch([], name=None)
 
     assert JobBatch.objects.get().name == "March"
+
+
+def test_a_concurrency_of_zero_is_a_limit(declare):
+    @declare(concurrency=0)
+    def export(): ...
+
+    assert [limit.concurrency for limit in export.definition.limits] == [0]
+
+
+def test_an_async_job_is_a_coroutine_function():
+    assert iscoroutinefunction(jobs.echo_async)
+
+
+def test_equal_prepared_jobs_are_one_member_of_a_set():
+    assert (
+        len({jobs.add.prepare(1), jobs.add.using(tenant=0).prepare(1), jobs.add.prepare(2)}) == 2
+    )
+
+
+def test_an_async_enqueue_passes_all_arguments_and_options(db):
+    async_to_sync(jobs.add.using(priority=3).aenqueue)(1, right=2)
+
+    row = ActiveJob.objects.get()
+    assert (row.payload, row.priority) == ({"left": 1, "right": 2}, 3)
+
+
+def test_an_explicit_group_overrides_the_declared_one(declare):
+    @declare(group_by="account")
+    def book(account: int): ...
+
+    assert book.using(group="audit").prepare(7).row.group_key == "audit"

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from contextvars import ContextVar
 from datetime import UTC, datetime
 
 import pytest
 from django.conf import settings as project_settings
+from django.contrib.auth.models import Group
 from django.utils import translation
 
 from django_pgjobs import JobContext, enqueue_many, get_job, job
@@ -17,9 +19,11 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.options import MAX_TAGS
+from django_pgjobs.producer.tenants import default_tenant
 from django_pgjobs.testing import assert_enqueued, run_jobs
 from tests.app import tasks
 from tests.app.jobs import echo, noop
+from tests.factories import pending_job
 
 pytestmark = pytest.mark.django_db
 
@@ -224,3 +228,72 @@ def test_inherited_tags_never_exceed_the_limit(declare, settings):
     run_jobs()
 
     assert ActiveJob.objects.get().meta["tags"] == own
+
+
+def test_a_child_with_an_idempotency_key_keeps_all_inherited_tags_apart(declare, settings):
+    settings.PGJOBS = {"INHERIT_TAGS": True}
+
+    @declare
+    def parent():
+        return noop.using(idempotency_key="k").prepare().row.meta
+
+    pending_job(job_name=parent.name, meta={"tags": ["a", "b"], "parent_tags": ["b", "c"]})
+    (run,) = run_jobs()
+
+    meta = json.loads(run.result)
+    assert (meta.get("tags"), meta["parent_tags"]) == (None, ["a", "b", "c"])
+
+
+def test_a_child_is_linked_to_the_nearest_workflows_and_both_ends_of_its_ancestry(declare):
+    @declare
+    def parent(context: JobContext):
+        return context.step("start", lambda: noop.prepare().row.meta)
+
+    ids = [str(10**12 + number) for number in range(40)]
+    meta = {"workflows": ids[:20], "ancestors": ids, "overruled": ["t"]}
+    own = str(pending_job(job_name=parent.name, meta=meta).id)
+    (run,) = run_jobs()
+
+    assert json.loads(run.result) == {
+        "workflows": [*ids[1:20], own],
+        "ancestors": [*ids[:20], *ids[21:], own],
+        "overruled": ["t"],
+    }
+
+
+def test_a_celery_task_inherits_the_tenant_without_the_setting(declare, settings):
+    settings.PGJOBS = {"INHERIT_TENANT": False}
+
+    @declare
+    def parent():
+        return [default_tenant(), default_tenant(always_inherits=True)]
+
+    parent.using(tenant=7).enqueue()
+
+    assert [run.result for run in run_jobs()] == [[0, 7]]
+
+
+def test_find_uses_the_current_tenant_unless_one_is_given(settings):
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current_tenant"}
+    settings.TENANT = Group(pk=7)
+    keyed = noop.using(idempotency_key="k")
+
+    assert keyed.using(tenant=7).enqueue().id == keyed.find().id
+    assert keyed.using(tenant=0).find() is None
+
+
+def test_each_kind_of_meta_is_stored_without_any_other(settings):
+    settings.PGJOBS = {"KEEP_LANGUAGE": False}
+    assert json.loads(noop.using(tags=["a"]).prepare().row.meta) == {"tags": ["a"]}
+    assert json.loads(noop.using(meta={"a": 0}).prepare().row.meta) == {"data": {"a": 0}}
+
+    settings.PGJOBS = {"KEEP_LANGUAGE": False, "META_PROCESSORS": [f"{__name__}.schema"]}
+    assert json.loads(noop.prepare().row.meta) == {"data": schema()}
+
+
+def test_meta_may_look_like_a_secret_if_secrets_are_allowed(settings, caplog):
+    settings.PGJOBS = {"SECRETS": "allow"}
+
+    noop.using(meta={"password": "canary"}).prepare()
+
+    assert caplog.messages == []

@@ -13,6 +13,7 @@ from django.db.models.signals import post_save
 from django_pgjobs import JobContext, enqueue_many, get_job
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
+from tests.app.jobs import noop
 from tests.producer.test_full_replace import from_outside
 
 pytestmark = pytest.mark.usefixtures("tables")
@@ -237,3 +238,19 @@ def test_a_shared_function_can_ask_for_no_next_run(declare, settings):
     run_jobs()
 
     assert not ActiveJob.objects.exists()
+
+
+def test_a_next_run_at_a_time_keeps_its_tags_and_its_place_among_the_handles(declare):
+    @declare(unique_by=[], former_names="tests.watch")
+    def poll() -> list:
+        later = poll.using(at="2100-01-01T00:00Z", tags=["feed"]).prepare()
+        jobs = enqueue_many([noop.using(delay="1d").prepare(), later, later])
+        return [[job.id, job.outcome] for job in jobs]
+
+    first = poll.enqueue()
+    ActiveJob.objects.update(job_name="tests.watch")
+    run_jobs()
+
+    other, row = ActiveJob.objects.order_by("id")
+    assert first.result == [[other.id, "created"], [row.id, "created"], [row.id, "found"]]
+    assert row.meta["tags"] == ["feed"]

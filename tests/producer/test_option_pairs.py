@@ -18,7 +18,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.options import EnqueueValues
 from tests.app.jobs import noop
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = pytest.mark.django_db
 
 ATTEMPTS = count(100)
 AT, EXPIRY = datetime(2100, 1, 1, tzinfo=UTC), datetime(2200, 1, 1, tzinfo=UTC)
@@ -149,3 +149,41 @@ def test_a_duplicate_with_another_option_is_reported_once(declare, caplog, name,
     enqueue("other")
     enqueue("other")
     assert [one.args[:2] for one in caplog.records] == [(work.name, name)]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "reported"),
+    [
+        ({"tags": ["a", "b"], "meta": {"a": 1, "b": 2}}, {"tags": ["a"], "meta": {"a": 1}}, []),
+        (
+            {"tags": ["a"], "meta": {"a": 1}},
+            {"tags": ["a", "b"], "meta": {"a": 1, "b": 2}},
+            ["tags, meta"],
+        ),
+        ({"at": AT, "expires": "1h"}, {"at": AT, "expires": "1h"}, []),
+        ({"priority": 5}, {"priority": 0}, ["priority"]),
+    ],
+    ids=str,
+)
+def test_a_replace_reports_only_the_values_that_the_job_lacks(
+    settings, caplog, old, new, reported
+):
+    settings.PGJOBS = {"FULL_REPLACE": False}
+    noop.using(idempotency_key="key", **old).enqueue()
+
+    noop.using(idempotency_key="key", replace=True, **new).enqueue()
+
+    assert [one.args[1] for one in caplog.records] == reported
+
+
+def test_the_time_of_a_duplicate_is_not_reported_if_the_job_is_due_or_has_started(declare, caplog):
+    @declare(name=f"duplicate.{uuid4().hex}", unique_by=[])
+    def work() -> None: ...
+
+    for year in (2020, 2021):
+        work.using(at=AT.replace(year=year)).enqueue()
+    ActiveJob.objects.update(started_at=timezone.now())
+    work.using(at=AT).enqueue()
+    work.using(delay="1h").enqueue()
+
+    assert caplog.messages == []

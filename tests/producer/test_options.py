@@ -5,10 +5,13 @@ from __future__ import annotations
 from datetime import UTC, date, datetime, timedelta, timezone
 
 import pytest
+from django.contrib.auth.models import Group
 from django.utils.timezone import override
+from django.utils.translation import gettext_lazy
 
+from django_pgjobs import Batch
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.producer.options import EnqueueOptions, as_stored, aware
+from django_pgjobs.producer.options import MAX_PARENTS, EnqueueOptions, as_stored, aware
 from tests.app.jobs import noop
 
 NOON = datetime(2026, 7, 1, 12)
@@ -37,6 +40,8 @@ def options(**changes):
         {"tags": ["a", "b"]},
         {"tags": {"only"}},
         {"tags": ()},
+        {"after": range(1, MAX_PARENTS + 1)},
+        {"replace": True, "if_missing": "enqueue", "if_started": "enqueue"},
     ],
     ids=str,
 )
@@ -84,6 +89,17 @@ def test_an_option_within_its_bounds_is_accepted(changes):
         ({"after": 0}, r"^after .* 0\b"),
         ({"after_ended": "7"}, "^after_ended .*'7'"),
         ({"after": 7, "after_failed": [7]}, "only one of after"),
+        ({"after": True}, "^after .*True"),
+        ({"after": 2**63}, f"^after .* {2**63}"),
+        ({"after": ""}, "^after .*''"),
+        ({"after": range(1, MAX_PARENTS + 1), "after_ended": 10**6}, "at most 1,000"),
+        ({"after_ended": 7, "replace": True}, "^replace"),
+        ({"after_failed": 7, "replace": True}, "^replace"),
+        ({"delay": 0, "at": NOON}, "both"),
+        ({"group": ""}, f"^group{TEXT_LIMITS}''"),
+        ({"group": "g" * 256}, f"^group{TEXT_LIMITS}'ggg"),
+        ({"tags": gettext_lazy("lazy")}, "^tags .*list"),
+        ({"meta": []}, "^meta .*dict"),
         ({"batch": 0}, r"^batch .* 0\b"),
         ({"batch": True}, "^batch .*True"),
         ({"dealy": timedelta(1)}, r"using\(\).*'dealy'.*'delay'"),
@@ -147,3 +163,29 @@ def test_a_local_time_is_in_the_default_time_zone_not_the_active_one(settings, g
         assert as_stored(row.scheduled_at) == NOON
 
     assert row.scheduled_at == row.expires_at == datetime(2026, 7, 1, 10, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    "text", ["2030/07/01", "1 July 2030", "in 2 hours", "Tomorrow", "now", "2 hours from now"]
+)
+def test_an_expiry_may_be_a_time_as_text(text):
+    assert isinstance(options(expires=text).expires, datetime)
+
+
+@pytest.mark.parametrize("value", [3600, 3600.0, "3600 s", "60 min 0 s"], ids=repr)
+def test_an_expiry_may_be_a_duration_as_text_or_seconds(value):
+    assert options(expires=value).expires == timedelta(hours=1)
+
+
+def test_a_tenant_may_be_a_model_instance():
+    assert options(tenant=Group(pk=7)).tenant == 7
+
+
+def test_a_tag_may_be_lazy_text():
+    assert [type(tag) for tag in options(tags=[gettext_lazy("urgent")]).tags] == [str]
+
+
+def test_a_parent_that_is_given_twice_counts_once():
+    parents = options(after=[1, Batch(2), 1]).dependencies
+
+    assert [(one.parent_id, one.is_batch) for one in parents] == [(1, False), (2, True)]

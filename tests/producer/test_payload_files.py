@@ -17,7 +17,7 @@ from django.core.management import CommandError, call_command
 from django.db import connections, transaction
 from django.urls import reverse
 
-from django_pgjobs import Breaker, ChunkedJob, Limit, enqueue_many
+from django_pgjobs import Breaker, ChunkedJob, Limit, enqueue_batch, enqueue_many
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.operations import purge, redrive
 from django_pgjobs.administration.privacy import sweeping
@@ -535,3 +535,12 @@ def test_the_cost_of_a_limit_stays_in_the_row(declare):
     render.enqueue("1" * 600, "b" * 500)
 
     assert ActiveJob.objects.get().payload["pages"] == "1" * 600
+
+
+def test_a_storage_error_fails_a_batch_whose_callback_inherits_a_tenant(storage, settings):
+    change(settings, INHERIT_TENANT=True)
+    callback = echo.prepare(LARGE)
+    storage.is_down = True
+
+    with pytest.raises(PayloadNotStored, match="Nobody answers"):
+        enqueue_batch([echo.using(tenant=7).prepare()], always=callback)

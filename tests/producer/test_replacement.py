@@ -4,20 +4,22 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
+from functools import partial
 from threading import Barrier
 
 import pytest
 from django.db import connections, transaction
 
 from django_pgjobs import Limit, enqueue_batch, enqueue_many
-from django_pgjobs.exceptions import InvalidOption
+from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, enqueued, make_job, run_jobs
 from tests.app.jobs import noop
+from tests.factories import pending_job, running_job
 from tests.fix_database import TIMEOUT
 from tests.store.calls import claim_jobs
-from tests.store.rows import FUTURE, select
+from tests.store.rows import FUTURE, PAST, select
 
 #: The real clock keeps running between the steps of a test, so seconds would be too fine.
 MINUTE = timedelta(minutes=1)
@@ -370,3 +372,82 @@ def test_changing_a_blocked_job_rechecks_its_gate(tables, declare):
     book.using(replace=True).enqueue(1)
 
     assert ActiveJob.objects.get(pk=first.id).status == "pending"
+
+
+def test_a_debounce_in_a_bulk_insert_updates_the_job_of_each_key(db, index):
+    first, second = index.enqueue(7), index.enqueue(8)
+
+    jobs = enqueue_many(index.prepare(number, version=number) for number in (9, 8, 7))
+
+    assert [(one.id, one.outcome) for one in jobs[1:]] == [
+        (second.id, "replaced"),
+        (first.id, "replaced"),
+    ]
+    assert [one["version"] for one in enqueued(index)] == [7, 8, 9]
+
+
+def test_a_replace_in_a_bulk_insert_has_the_last_values(db, remind, settings):
+    settings.PGJOBS = {"FULL_REPLACE": True}
+    remind.enqueue(7)
+    first = remind.using(replace=True, group="a", at=PAST, expires=MINUTE).prepare(7)
+    last = remind.using(replace=True, group="b", at=FUTURE, expires=FUTURE + 9 * MINUTE).prepare(7)
+    last.row.payload_version = 2
+
+    enqueue_many([first, last])
+
+    row = ActiveJob.objects.get()
+    assert (row.group_key, row.payload_version, row.status) == ("b", 2, "scheduled")
+    assert (row.scheduled_at, row.expires_at) == (FUTURE, FUTURE + 9 * MINUTE)
+
+
+@pytest.mark.parametrize(("is_full", "expires"), [(True, None), (False, MINUTE)])
+def test_a_replaced_job_keeps_its_group_position_and_expiry(
+    db, remind, settings, is_full, expires
+):
+    settings.PGJOBS = {"FULL_REPLACE": is_full}
+    remind.using(group="a", expires=FUTURE).enqueue(7)
+    positions = select("gate, place", "job_places")
+
+    remind.using(replace=True, expires=expires).enqueue(7)
+    enqueue_many([remind.using(group="a").prepare(7)])
+
+    assert select("group_key, expires_at", "jobs_active") == [("a", FUTURE)]
+    assert select("gate, place", "job_places") == positions
+
+
+def test_a_bulk_insert_keeps_the_keys_of_tenants_and_jobs_apart(db, remind):
+    options = {"idempotency_key": "k", "replace": True}
+
+    jobs = enqueue_many(
+        [
+            noop.using(**options).prepare(),
+            noop.using(tenant=7, **options).prepare(),
+            remind.using(**options).prepare(7),
+        ]
+    )
+
+    assert [job.created for job in jobs] == [True] * 3
+
+
+def test_a_bulk_insert_supersedes_the_started_job_of_each_key(
+    db, django_capture_on_commit_callbacks
+):
+    for create, keys in ((running_job, "ab"), (partial(pending_job, started_at=PAST), "cd")):
+        for key in keys:
+            create(idempotency_key=key)
+        with django_capture_on_commit_callbacks(execute=True):
+            jobs = enqueue_many(
+                noop.using(idempotency_key=key, replace=True).prepare() for key in keys
+            )
+        assert [job.outcome for job in jobs] == ["added"] * 2
+
+    assert select("meta ->> 'former_key'", "jobs_active", "started_at IS NOT NULL") == list("abcd")
+    assert select("idempotency_key", "jobs_active", "started_at IS NULL") == list("abcd")
+
+
+def test_a_correction_can_raise_for_a_started_job(db):
+    running_job(idempotency_key="k")
+    request = noop.using(idempotency_key="k", replace=True, if_missing="skip", if_started="raise")
+
+    with pytest.raises(JobAlreadyStarted):
+        request.enqueue()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
 import pytest
@@ -140,3 +140,19 @@ def test_a_schedule_stores_its_expiry_and_a_priority_of_zero():
 def test_the_expiry_of_a_schedule_must_be_positive():
     with pytest.raises(InvalidSchedule, match="expires"):
         job(cron="@daily", expires=0)(report)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"every": HOUR, "start_at": datetime(2030, 1, 1, tzinfo=UTC)},
+        {"cron": "@daily", "catch_up": "catch_up", "catch_up_limit": 5},
+        {"cron": "@daily", "jitter": HOUR, "expires": 2 * HOUR},
+    ],
+)
+def test_the_decorator_passes_its_schedule_options_on(options, caplog):
+    job(**options)(report)
+
+    (declared,) = registry.schedules
+    assert {name: getattr(declared.options, name) for name in options} == options
+    assert caplog.messages == []

@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 from django.contrib.auth.models import Group
 from django.db import transaction
+from django.db.models import Manager
 from django.db.models.signals import post_save
 from django.utils import timezone
 
@@ -178,3 +179,26 @@ def test_a_hook_can_enqueue_a_run_that_waits_for_another_job(declare, on_save):
     run_jobs()
 
     assert ActiveJob.objects.get(job_name=index.name).status == "blocked"
+
+
+def test_a_hook_gets_the_running_job_unless_it_corrects_or_joins_a_batch(declare):
+    class Groups(Manager):
+        def create(self):
+            request = index.using(replace=True, delay="1d")
+            past = index.using(replace=True, at="2020-01-01T00:00Z")
+            jobs = enqueue_many([other, past.prepare(), other])
+            jobs.append(request.using(batch=batch).enqueue())
+            jobs.append(request.using(if_missing="skip").enqueue())
+            return [job.outcome for job in jobs]
+
+    @declare(unique_by=[], former_names="tests.scan")
+    def index() -> list:
+        return Groups().create()
+
+    job = index.enqueue()
+    ActiveJob.objects.update(job_name="tests.scan")
+    other = noop.using(delay="1d").prepare()
+    batch = enqueue_batch([other])
+    run_jobs(max_jobs=1)
+
+    assert job.result == ["created", "found", "created", "added", "replaced"]

@@ -13,13 +13,17 @@ from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration.operations import cancel
+from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.maintenance.unblocking.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.inserting import COPY_FROM
+from django_pgjobs.store.children import request_cancellation
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests.app.jobs import noop
+from tests.factories import pending_job
 from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.store.calls import claim_jobs, complete
+from tests.store.rows import OTHER, add_key
 
 HOUR = timedelta(hours=1)
 
@@ -280,3 +284,43 @@ class TestForAPeriod:
         jobs = enqueue_many(remind.prepare(order=order) for order in (7, 8, 7))
 
         assert [job.created for job in jobs] == [True, True, False]
+
+
+@pytest.mark.parametrize("name", ["sync", "remind"])
+def test_a_bulk_insert_takes_the_keys_of_cancelled_children_with_full_replace(
+    db, request, settings, name
+):
+    job = request.getfixturevalue(name)
+    jobs = [job.prepare(order) for order in (7, 8, 9)]
+    enqueue_many(jobs)
+    ActiveJob.objects.exclude(payload__order=8).update(meta={"workflows": [str(OTHER)]})
+    request_cancellation(django, [OTHER], token="t", tenants=None)
+
+    settings.PGJOBS = {"FULL_REPLACE": False}
+    assert not job.enqueue(7).created
+    settings.PGJOBS = {"FULL_REPLACE": True}
+    assert [one.created for one in enqueue_many(jobs)] == [False, False, True]
+
+
+def test_a_key_prefers_the_current_name_and_covers_every_former_one(db, declare):
+    @declare(name="new", former_names=["old", "older"], unique_by="order")
+    def sync(order: int): ...
+
+    holders = [
+        pending_job(job_name=name, idempotency_key=f"order={order}").id
+        for name, order in (("old", 7), ("new", 7), ("older", 8))
+    ]
+
+    assert [sync.enqueue(order).id for order in (7, 8)] == holders[1:]
+    assert [sync.find(order=order).id for order in (7, 8)] == holders[1:]
+
+
+def test_find_returns_none_if_a_period_has_outlasted_its_job(db, remind):
+    add_key(OTHER, job_name=remind.name, idempotency_key="order=7")
+
+    assert remind.find(order=7) is None
+
+
+def test_find_rejects_an_argument_that_is_not_in_the_key(sync):
+    with pytest.raises(InvalidPayload, match="note"):
+        sync.find(order=7, note="a")

@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import pytest
+from django.db import connection
 
 from django_pgjobs import enqueue_batch, enqueue_many, operations
+from django_pgjobs.exceptions import EnqueueError
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.store.children import check_children, request_cancellation
 from django_pgjobs.testing import enqueued, run_jobs
 from tests.app.jobs import noop
+from tests.store.rows import OTHER
 
 pytestmark = pytest.mark.django_db
 
@@ -108,3 +113,51 @@ def test_unique_for_lets_no_fallback_suppress_another(report, caplog):
 
     assert "unique_for" in caplog.text
     assert report.using(after_failed=noop.enqueue()).enqueue().created
+
+
+def test_one_job_can_be_the_callback_for_each_outcome(pay):
+    callback = pay.prepare(7)
+
+    enqueue_batch([noop.prepare()], on_success=callback, on_failure=callback, always=callback)
+
+    assert len(enqueued(pay)) == 3
+
+
+def test_an_empty_batch_starts_the_period_of_its_callback(report):
+    enqueue_batch([], always=report.prepare())
+
+    assert not report.enqueue().created
+
+
+def test_a_job_with_any_parent_that_must_fail_is_a_fallback(report):
+    report.enqueue()
+
+    assert report.using(after=noop.enqueue(), after_failed=noop.enqueue()).enqueue().created
+    enqueue_batch([], on_failure=report.prepare())
+    assert len(enqueued(report)) == 3
+
+
+def test_an_explicit_key_applies_whatever_the_parents(pay):
+    first, second = (
+        pay.using(after=noop.enqueue(), idempotency_key="k").enqueue(7) for _ in range(2)
+    )
+
+    assert first.id == second.id
+
+
+@pytest.mark.parametrize("options", [{}, {"unique_for": "1h"}], ids=str)
+def test_an_existing_callback_is_needed_but_cannot_join_another_batch(declare, options):
+    @declare(unique_by=[], **options)
+    def report(): ...
+
+    members = [noop.using(idempotency_key="k").prepare()]
+    enqueue_batch(members, always=report.prepare())
+    callback = ActiveJob.objects.filter(job_name=report.name)
+    callback.update(meta={"workflows": [str(OTHER)]})
+
+    with pytest.raises(EnqueueError, match="same key"):
+        enqueue_batch(members, always=report.using(batch=enqueue_batch([])).prepare())
+    enqueue_batch(members, always=report.prepare())
+
+    request_cancellation(connection, [OTHER], token="t", tenants=None)
+    assert check_children(connection, [callback.get().id]) == {}

@@ -12,7 +12,9 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import enqueue_many, job
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake
+from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake, is_soon, should_wake_for
+from django_pgjobs.testing import run_jobs
+from tests.factories import completed_job
 from tests.fix_workers import PATIENCE
 
 
@@ -371,3 +373,62 @@ def test_an_unresponsive_worker_is_not_woken_instead_of_a_live_one(listen, conne
         noop.enqueue()
 
     assert set(heard()) == {"channel_a"}
+
+
+def test_a_job_with_a_time_or_a_delay_of_one_poll_is_due_soon():
+    interval = timedelta(seconds=5)
+
+    for request in (noop.using(at="2020-01-01T00:00Z"), noop.using(delay=interval)):
+        assert is_soon(request.prepare().row, interval)
+
+
+def test_a_cache_entry_from_a_frozen_clock_is_ignored():
+    awake.note("default", "default", since=monotonic() + 10**9)
+
+    assert should_wake_for(connections["default"], noop.prepare().row)
+
+
+def test_a_bulk_insert_wakes_each_queue_that_has_a_job_to_start(listen):
+    parent = noop.using(delay="1h").enqueue()
+    for name in "abcd":
+        heard = listen(name, queue=name)
+    awake.note("default", "default", since=monotonic())
+
+    requests = [
+        noop,
+        noop.using(queue="a"),
+        noop.using(queue="b"),
+        noop.using(queue="c", delay="1h"),
+        noop.using(queue="d", after=parent),
+    ]
+    enqueue_many(request.prepare() for request in requests)
+
+    assert heard() == ["channel_a", "channel_b"]
+
+
+@pytest.mark.parametrize("listens", [True, False])
+def test_new_replaced_and_unblocked_jobs_wake_a_worker_if_workers_listen(
+    listen, settings, listens
+):
+    settings.PGJOBS = {"LISTEN": listens}
+    heard = listen("a")
+    keyed = noop.using(idempotency_key="k")
+
+    for request in (keyed, keyed.using(replace=True), noop.using(after=completed_job().id)):
+        request.enqueue()
+        assert heard() == ["channel_a"] * listens
+
+
+def test_a_message_wakes_a_worker_for_the_job_that_it_resumes(listen, declare):
+    @declare
+    def order(context):
+        context.receive("paid")
+
+    waiting = order.enqueue()
+    run_jobs()
+    awake.forget()
+    heard = listen("a")
+
+    waiting.send("paid", key=7)
+
+    assert heard() == ["channel_a"]

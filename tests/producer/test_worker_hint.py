@@ -46,6 +46,8 @@ def hints(caplog):
 
 @pytest.mark.parametrize("enqueue", [hinted.enqueue, lambda: enqueue_many([hinted.prepare()])])
 def test_only_the_first_enqueue_hints(hints, enqueue):
+    factories.JobWorkerFactory(heartbeat_at="2020-01-01T00:00Z")
+
     enqueue()
     enqueue()
 
