@@ -18,7 +18,8 @@ def woken():
 
 
 @pytest.fixture
-def listener(tables, woken):
+def listener(tables, woken, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.listener._LONGEST_WAIT", 0.01)
     with closing(Session("default", "own")) as session:
         yield Listener(
             session=session, channel="news", wake=woken.append, random=Random(1), is_hosted=True

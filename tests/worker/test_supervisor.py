@@ -77,7 +77,7 @@ def test_the_exit_code_shows_that_a_worker_did_not_drain(supervise, program):
 
 
 def test_a_worker_that_does_not_stop_in_time_is_killed(supervise):
-    supervisor, started, result = supervise(HANGS, HANGS, patience=timedelta(seconds=0.2))
+    supervisor, started, result = supervise(HANGS, HANGS, patience=timedelta(seconds=0.01))
     wait_until(lambda: len(started) == 2, "both workers run")
 
     supervisor.stop(signal.SIGTERM)
@@ -97,7 +97,8 @@ def test_a_second_signal_kills_all_workers(supervise):
     assert [popen.wait(60) for popen in started] == [-signal.SIGKILL] * 2
 
 
-def test_only_the_worker_that_died_is_restarted(supervise):
+def test_only_the_worker_that_died_is_restarted(supervise, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.outages.LONGEST_RESTART_PAUSE", 0.01)
     supervisor, started, result = supervise(OBEYS, OBEYS)
     wait_until(lambda: len(started) == 2, "both workers run")
 
