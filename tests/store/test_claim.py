@@ -573,3 +573,22 @@ def test_a_large_claim_takes_two_jobs_of_each_tenant_it_visits(connection):
     taken = Counter(tenants(claim_jobs(connection, limit=100, after_tenant=-1)))
 
     assert taken == dict.fromkeys(range(50), 2)
+
+
+def test_a_claim_reports_how_long_a_job_was_due_and_when_it_expires():
+    now = factories.server_now().replace(microsecond=0)
+    factories.pending_job(scheduled_at=now - MINUTE, expires_at=now + 2 * MINUTE, priority=5)
+    factories.pending_job(scheduled_at=now + MINUTE)
+
+    jobs = claim_jobs(django_connection, now=now).jobs
+
+    assert [(job.waited_ms, job.expires_in) for job in jobs] == [(60_000, 120), (0, None)]
+
+
+def test_a_job_is_staged_at_the_instant_that_it_is_due():
+    job = factories.scheduled_job()
+    factories.failed_job(scheduled_at=job.scheduled_at + MINUTE)
+
+    staged = stage_jobs(django_connection, limit=10, now=job.scheduled_at)
+
+    assert (staged.staged, staged.next_due) == (1, MINUTE)

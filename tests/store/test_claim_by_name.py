@@ -80,3 +80,31 @@ def test_a_claim_stays_under_the_cap_of_its_tenant(take):
     first, _ = factories.pending_jobs(2, tenant_id=1)
 
     assert take(10) == [first.id]
+
+
+@pytest.mark.parametrize("meta", [{"data": {"site": 2}}, {"language": "de"}], ids=str)
+def test_a_job_with_another_context_joins_no_chunk(meta):
+    pending_job(tenant_id=1, meta=meta)
+    job = pending_job(tenant_id=1, meta={"tags": ["a"]})
+
+    assert chunk(10) == [job.id]
+
+
+@pytest.mark.parametrize("take", [chunk, by_name])
+def test_claimed_jobs_are_returned_by_priority(take):
+    low, high = (pending_job(tenant_id=1, priority=priority) for priority in (-1, 1))
+
+    assert take(2) == [high.id, low.id]
+
+
+def test_a_next_job_comes_with_the_weight_and_the_room_of_its_tenant():
+    factories.TenantConfigFactory(
+        tenant_id=1, quota_weight=3, priority_boost=2, max_concurrent_jobs=5
+    )
+    running_job(tenant_id=1, queue_name="other")
+    for tenant, priority in [(1, 0), (1, 4), (2, 0)]:
+        pending_job(tenant_id=tenant, priority=priority)
+
+    found = bypass.list_next_jobs(connection, {"default": -1}, walked=5, default_weight=7)
+
+    assert [(job.priority, job.weight, job.room) for job in found] == [(4, 12, 4), (0, 7, None)]

@@ -72,3 +72,51 @@ def test_a_blocked_job_is_never_the_next_one_due():
     rows.blocked_job("job 1", scheduled_at=FUTURE)
 
     assert claim.stage_jobs(connection, limit=10).next_due is None
+
+
+@pytest.mark.parametrize("status", ["scheduled", "failed", "retryable", "blocked"])
+def test_a_due_job_of_any_queue_is_work_unless_it_is_blocked(status):
+    running_job()
+    factories.waiting_job(status, due_in=-HOUR, queue_name="other")
+
+    assert claim.find_work_left(connection, None) is (status != "blocked")
+
+
+def test_a_dependent_job_is_work_once_its_parent_has_finished():
+    rows.dependent_of(running_job())
+    assert not claim.find_work_left(connection, None)
+
+    rows.dependent_of(factories.completed_job())
+    assert claim.find_work_left(connection, None)
+
+
+def test_a_blocked_job_is_work_once_it_is_the_next_of_its_group():
+    rows.add_position("group 0/a", running_job(group_key="a").id, -1)
+    rows.add_position("group 0/a", rows.blocked_job("group 0/a", group_key="a").id, 2)
+    assert not claim.find_work_left(connection, None)
+
+    rows.add_position("group 0/b", rows.blocked_job("group 0/b", group_key="b").id, 3)
+    assert claim.find_work_left(connection, None)
+
+
+@pytest.mark.parametrize(
+    ("used", "costs", "is_work"), [(1, [2], True), (1, [3, 1], False), (0, [9], True)]
+)
+def test_blocked_jobs_are_work_if_their_limit_has_permits_for_the_costliest(used, costs, is_work):
+    factories.LimitFactory(at_a_time=5, per_period=3, period=HOUR)
+    if used:
+        rows.add_use("limit bank", used_at=factories.server_now())
+    for cost in costs:
+        rows.blocked_job("limit bank", held_cost=cost)
+
+    assert claim.find_work_left(connection, None) is is_work
+
+
+def test_only_an_idle_worker_that_listens_is_woken_for_an_unserved_queue():
+    factories.JobWorkerFactory(channel="busy")
+    factories.JobWorkerFactory(idle_queues=["default"], idle_since=PAST)
+    idle = factories.JobWorkerFactory(channel="idle")
+
+    claim.mark_idle(connection, worker_id=idle.pk, queues=["default"])
+
+    assert claim.wake_idle_workers(connection, ["new"], count=3) == ["idle"]
