@@ -2,7 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
+
 import pytest
+
+from tests.fix_database import url_of
+from tests.fix_workers import PATIENCE, ROOT
 
 pytestmark = pytest.mark.process
 
@@ -77,17 +84,51 @@ assert backend_pid() == own
 connection.close_pool()
 """
 
+#: Each signal that shuts a worker down has its usual effect in the child.
+SHUTDOWN_SIGNALS = """
+numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+usual = [signal.default_int_handler] + [signal.SIG_DFL] * 3
+for number in numbers:
+    signal.signal(number, lambda *args: None)
+    isolate_forks()
+assert exit_code_of(lambda: list(map(signal.getsignal, numbers)) != usual) == 0
+"""
 
-@pytest.mark.parametrize(
-    "case",
-    [
-        pytest.param(EARLY_SIGNAL, id="early signal"),
-        pytest.param(SIGNALS, id="wakeup fd", marks=pytest.mark.thorough),
-        pytest.param(LOCKED_STREAM, id="locked stream", marks=pytest.mark.thorough),
-        pytest.param(POOL, id="connection pool", marks=pytest.mark.thorough),
-    ],
-)
-def test_a_fork_is_isolated_from_its_parent(processes, case):
-    program = processes.start("shell", "-c", f"exec({START + case!r}, {{}})")
+#: The child gets its own session, and the transaction stays with the parent.
+TRANSACTION = """
+from django.db import transaction
+
+def backend_pid():
+    return connection.cursor().execute("SELECT pg_backend_pid()").fetchone()[0]
+
+isolate_forks()
+with transaction.atomic():
+    own = backend_pid()
+    assert exit_code_of(lambda: connection.in_atomic_block or backend_pid() == own) == 0
+    assert backend_pid() == own
+"""
+
+
+@pytest.mark.essential
+def test_a_fork_is_isolated_from_its_parent(connection):
+    cases = [SIGNALS, EARLY_SIGNAL, SHUTDOWN_SIGNALS, LOCKED_STREAM, TRANSACTION]
+    program = f"{START}for case in {cases}: assert not exit_code_of(lambda: exec(case, globals()))"
+    variables = {
+        "DATABASE_URL": url_of(connection),
+        "DJANGO_SETTINGS_MODULE": "tests.acceptance.settings",
+    }
+
+    subprocess.run(
+        [sys.executable, "-c", program],
+        cwd=ROOT,
+        env=os.environ | variables,
+        check=True,
+        timeout=PATIENCE,
+    )
+
+
+@pytest.mark.thorough
+def test_a_fork_has_its_own_connection_pool(processes):
+    program = processes.start("shell", "-c", f"exec({START + POOL!r}, {{}})")
 
     assert program.wait() == 0, program.output()
