@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import deque
 from dataclasses import replace
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Ending
-from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of, line_up, take_all
 from django_pgjobs.worker.capacity import Load
 from tests.factories import WORKER
 from tests.worker.test_execution import attempt_of
@@ -115,13 +116,57 @@ def test_the_free_slots_of_several_capped_tenants_add_up(in_flight):
 
 
 def test_a_failure_wakes_the_claimer_for_its_retry(in_flight):
-    in_flight.add([attempt := new_attempt()])
+    in_flight.add([attempt := new_attempt(), new_attempt(2)])
     attempt.outcome = Ending(id=1, fence_token=1, outcome=Outcome.FAILED)
 
-    in_flight.remove([attempt])
+    in_flight.remove(in_flight.all())
 
     assert not in_flight.times_out(lambda: False, timeout=0)
 
 
 def test_the_steps_of_a_job_know_the_breaker_of_its_key():
     assert new_attempt(breaker="bank/7").context._breaker == "bank/7"
+
+
+def test_a_job_with_a_slot_starts_even_if_it_expires_after_its_claim(in_flight, monkeypatch):
+    in_flight.add([new_attempt(1), attempt := new_attempt(2, expires_in=10)])
+    monkeypatch.setattr("django_pgjobs.worker.attempts.monotonic", lambda: 1e12)
+
+    assert attempt.may_start
+
+
+def test_one_exhausted_limit_withdraws_all_its_jobs_and_no_others(in_flight):
+    gates = (["limit bank", "limit shop"], ["limit bank"], ["limit shop"], [])
+    in_flight.add([new_attempt(number, gates=own) for number, own in enumerate(gates)])
+
+    in_flight.withdraw({"limit bank", "limit mail"})
+
+    assert [one.may_start for one in in_flight.all()] == [False, False, True, True]
+
+
+def test_an_attempt_that_is_not_in_flight_frees_no_slot(in_flight, load):
+    in_flight.add([new_attempt(1)])
+
+    in_flight.set_aside([new_attempt(2)])
+    in_flight.remove([new_attempt(3)])
+
+    assert load.free == 1
+
+
+def test_a_wake_up_lasts_until_the_claimer_has_waited_for_it(in_flight):
+    in_flight.note_below_caps({0})
+    in_flight.remove([])
+    assert not in_flight.times_out(lambda: False, timeout=0)
+
+    in_flight.wait_for(lambda: False, timeout=0)
+
+    assert in_flight.times_out(lambda: False, timeout=0)
+
+
+def test_only_an_express_attempt_goes_ahead_of_the_waiting_ones():
+    first, second, express = map(new_attempt, (1, 2, 3))
+    express.is_express = True
+
+    line_up(waiting := deque([first]), [second, express])
+
+    assert take_all(waiting) == [express, first, second]

@@ -576,3 +576,15 @@ def test_a_job_that_overtakes_frees_a_slot_under_its_cap(full_processes):
 
     assert worker.claim() == ["mail"]
     assert worker.started[-1].is_capped
+
+
+def test_only_one_job_at_a_time_goes_ahead_of_the_prefetched_ones(prefetching):
+    worker = prefetching()
+    worker.learn(export=0.001, report=0.001)
+    worker.learn(backfill=0.05)
+    add("export")
+    add("report")
+
+    worker.claim()
+
+    assert len(worker.express) == 1

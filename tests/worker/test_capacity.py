@@ -3,13 +3,20 @@
 from __future__ import annotations
 
 import threading
+from types import SimpleNamespace
 
 import pytest
 
 from django_pgjobs.definitions.pools import ASYNC, PROCESSES, THREADS
 from django_pgjobs.worker import capacity as capacity_module
 from django_pgjobs.worker.attempts import AttemptsInFlight
-from django_pgjobs.worker.capacity import PREFETCH_SECONDS, SPARE, Capacity, Load
+from django_pgjobs.worker.capacity import (
+    PREFETCH_SECONDS,
+    SPARE,
+    Capacity,
+    Load,
+    find_slow_surplus,
+)
 
 
 @pytest.fixture
@@ -159,3 +166,65 @@ def test_a_spare_thread_takes_only_threaded_jobs_and_none_in_a_drain(pool, is_dr
     capacity.is_draining = is_draining
 
     assert capacity.find_express_lane(pool) == lane
+
+
+def test_a_pool_that_must_not_prefetch_has_room_only_for_its_slots():
+    load = Capacity(SIZES, [], prefetches=False).loads[THREADS]
+    load.run_time.note(0.005)
+
+    assert load.room == 10
+
+
+def test_large_payloads_limit_the_prefetch_and_are_forgotten_gradually():
+    load, rooms = fast_load(), []
+
+    for size in (4 * 2**20, 0, 0):
+        load.note_payloads(size)
+        rooms.append(load.room)
+
+    assert rooms == [14, 15, 17]
+
+
+def test_a_prefetched_job_does_not_make_a_stalled_pool_look_busy(clock):
+    load = fast_load()
+    load.add(["job"] * 10)
+    clock[0] += 1
+
+    load.add(["job"])
+
+    assert load.room == 0
+
+
+def test_one_pool_with_more_jobs_than_slots_means_that_jobs_are_prefetched():
+    capacity = Capacity(SIZES, [])
+    capacity.loads[THREADS].add(["job"] * 10)
+    assert not capacity.has_prefetched
+
+    capacity.loads[THREADS].add(["job"])
+
+    assert capacity.has_prefetched
+
+
+def test_spare_threads_do_not_limit_a_worker_without_declared_jobs():
+    assert Capacity({THREADS: 10, SPARE: 3}, []).room("default") == 10
+
+
+def test_the_slots_of_a_queue_include_those_taken_in_each_pool_but_no_prefetch():
+    capacity = Capacity(SIZES, [("both", THREADS), ("both", ASYNC)])
+    capacity.loads[THREADS].add(["job"] * 12)
+    capacity.loads[ASYNC].add(["fetch"] * 3)
+
+    assert capacity.slots("both") == {"all": 13, "free": 0}
+
+
+@pytest.mark.parametrize(
+    ("names", "staying", "kept"),
+    [("aba", "", 2), ("ababa", "b", 4), ("cc", "", 1)],
+    ids=["each pool counts alone", "up to the last that stays", "always the first"],
+)
+def test_slow_jobs_without_a_slot_are_surplus(names, staying, kept):
+    loads = {name: Load(1) for name in "abc"}
+    loads["c"].add(["c"])
+    jobs = [SimpleNamespace(job_name=name) for name in names]
+
+    assert find_slow_surplus(jobs, loads, set(staying)) == jobs[kept:]

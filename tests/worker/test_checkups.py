@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 from django.db.models import F
@@ -116,3 +117,15 @@ def test_maintenance_that_starts_with_the_worker_is_not_missed(connection, caplo
     worker.check()
 
     assert "pgjobs_maintain" not in caplog.text
+
+
+def test_a_checkup_comes_sooner_only_to_confirm_a_finding():
+    pauses = []
+
+    def wait(seconds):
+        pauses.append(seconds)
+        return len(pauses) == 3
+
+    Checkup(get_settings(), code(), "worker", maintains=False).run(SimpleNamespace(wait=wait))
+
+    assert pauses == [5, 10, 60]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from math import inf
 
-from django_pgjobs import Limit
+from django_pgjobs import Breaker, Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.gates.hooks import DeclaredHook
 from django_pgjobs.worker.declarations import Declarations
 from tests import factories
-from tests.store.rows import select
+from tests.store.rows import HOUR, select
 from tests.worker.turns import Turns, registry_of
 
 BANK = Limit("bank", at_a_time=1)
@@ -53,3 +53,13 @@ def test_a_deploy_replaces_every_option_of_a_hook(connection):
         "hook_name, arguments, queue_name, priority, max_attempts, version", "job_hooks"
     )
     assert stored == [("refund", ["order"], "money", 4, 5, 6)]
+
+
+def test_debouncing_and_keyed_breakers_apply_under_a_former_name():
+    breaker = Breaker("bank", per_tenant=True)
+
+    declared = Declarations(
+        registry_of(former_names=("old",), breaker=breaker, debounce=HOUR, unique_by=())
+    )
+
+    assert declared.debounced == set(declared.guarded) == {"old", "tests.noop"}

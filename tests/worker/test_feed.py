@@ -290,3 +290,18 @@ def test_a_worker_that_fills_up_passes_its_wake_up_on(new_worker, listen):
     worker.claim()
 
     assert notified() == ["channel_a"]
+
+
+def test_a_claim_follows_the_settings(new_worker, settings):
+    settings.PGJOBS = {
+        "CLAIM_BATCH_SIZE": 3,
+        "DEFAULT_QUOTA_WEIGHT": 1000,
+        "DEFAULT_QUEUE": "main",
+        "LEASE_DURATION": HOUR,
+    }
+    factories.TenantConfigFactory(tenant_id=1, quota_weight=500)
+    for tenant in (1, 2):
+        pending_jobs(3, tenant_id=tenant, queue_name="main")
+
+    assert [attempt.job.tenant_id for attempt in new_worker().claim()] == [1, 2, 2]
+    assert select("lease_expires - locked_at", "jobs_active", "status = 'running'") == [HOUR] * 3

@@ -189,3 +189,18 @@ def test_a_worker_that_has_work_all_the_time_withdraws_its_mark(clock):
     idle.note_marked(frozenset())
     assert not idle.is_marked
     assert not idle.should_withdraw()
+
+
+def test_a_short_poll_interval_bounds_the_first_wait(clock):
+    assert IdleBackoff(timedelta(milliseconds=2)).next_wait(ONE) == 0.002
+
+
+def test_polling_resumes_when_a_lost_mark_is_written_again(clock):
+    idle = IdleBackoff(timedelta(seconds=5))
+    idle.note_unsure()
+    assert idle.is_marked
+    assert not idle.is_marked_for(frozenset())
+
+    idle.note_marked(ONE)
+
+    assert idle.next_wait(ONE) == POLL_EVERY

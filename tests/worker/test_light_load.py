@@ -10,6 +10,7 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.models import JobWorker
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import execute
 from django_pgjobs.store.connections.sessions import Session
@@ -242,3 +243,17 @@ def test_a_claim_that_stops_at_another_epoch_has_not_drained_the_queue(connectio
     claims = [claim_jobs_of_tenant(connection, tenant_id=1) for _ in range(2)]
 
     assert [(len(claim.jobs), claim.is_drained) for claim in claims] == [(2, False), (1, True)]
+
+
+def test_a_worker_is_marked_idle_again_after_a_server_crash_and_until_it_stops(new_worker):
+    worker = new_worker(["default"])
+    JobWorker.objects.all().delete()
+    worker.feed.claimer._after_error()
+    worker.feed.claimer.take_step()
+    worker.feed.heartbeat.beat()
+
+    worker.feed.claimer.take_step()
+    assert JobWorker.objects.get(idle_since__isnull=False).idle_queues == ["default"]
+
+    worker.feed.claimer._before_end()
+    assert JobWorker.objects.get(idle_since=None).idle_queues == []

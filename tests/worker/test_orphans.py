@@ -56,3 +56,16 @@ def test_an_error_causes_a_search_and_another_when_no_statement_can_go_on(
         found.append(job.status == "pending")
 
     assert found == [has_failed, False, has_failed, False]
+
+
+def test_a_search_goes_on_while_it_finds_as_many_orphans_as_it_can_take(session, monkeypatch):
+    monkeypatch.setattr(chores, "_MAX_ORPHANS", 2)
+    factories.pending_jobs(3)
+    claim_jobs(session.connection)
+    orphaned = orphans()
+    orphaned.note_error()
+
+    for _ in range(2):
+        orphaned.release_if_due(session, AttemptsInFlight({}))
+
+    assert len(claim_jobs(session.connection).jobs) == 3

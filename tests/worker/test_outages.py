@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import logging
+from types import SimpleNamespace
 
 import psycopg
 import pytest
 
-from django_pgjobs.worker.outages import Outage
+from django_pgjobs.worker.outages import LOG_EVERY, Outage, Suspicion, describe
 
 ERROR = psycopg.OperationalError("connection refused")
 
@@ -55,3 +56,36 @@ def test_the_end_of_an_outage_names_its_shard_and_promises_no_retry(caplog):
 
     assert "(shard eu)" in caplog.messages[-1]
     assert "retry" not in caplog.messages[-1]
+
+
+def test_a_long_outage_is_logged_again(caplog, monkeypatch):
+    now, outage = 0, Outage("Claiming failed, will retry")
+    monkeypatch.setattr("django_pgjobs.worker.outages.monotonic", lambda: now)
+
+    for _ in range(3):
+        outage.note(ERROR)
+        now += LOG_EVERY / 2
+
+    assert [message.split()[-1] for message in caplog.messages] == ["failures=1", "failures=3"]
+
+
+@pytest.mark.parametrize("kind", [ValueError, psycopg.OperationalError])
+def test_the_details_of_an_error_are_left_out(kind):
+    assert "secret" not in describe(kind("rejected\nDETAIL: secret\nHINT: none"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "successes"), [(psycopg.errors.DiskFull, 0), (psycopg.errors.AdminShutdown, 1)]
+)
+def test_rows_are_not_blamed_for_a_full_disk_or_for_separate_outages(kind, successes):
+    class FatalError(kind):
+        diag = SimpleNamespace(severity_nonlocalized="FATAL", message_primary="terminating")
+
+    suspicion = Suspicion(SimpleNamespace(connection=None), control=lambda connection: None)
+
+    for _ in range(20):
+        with pytest.raises(FatalError), suspicion.watch():
+            raise FatalError
+        for _ in range(successes):
+            with suspicion.watch():
+                pass

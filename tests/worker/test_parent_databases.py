@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
+from types import SimpleNamespace
+
 import pytest
 from django.db import connections
 
-from django_pgjobs.worker.parent_databases import use_databases
+from django_pgjobs.worker.parent_databases import send_databases, use_databases
 
 
 @pytest.mark.parametrize(
@@ -25,3 +28,33 @@ def test_settings_are_replaced_only_if_they_reach_other_tables(name, options, us
         use_databases({"shop": {"NAME": name, "USER": "parent", "OPTIONS": options}})
 
     assert own == {"NAME": name, "USER": user, "OPTIONS": pool | options}
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [{key: "other"} for key in ("ENGINE", "HOST")]
+    + [{"PORT": 6432}]
+    + [{"OPTIONS": {key: "other"}} for key in ("dbname", "host", "hostaddr", "port", "service")],
+    ids=str,
+)
+def test_a_child_gets_the_location_and_credentials_of_its_parent(tmp_path, difference):
+    parent = {"USER": "parent", "PASSWORD": "secret", "OPTIONS": {}} | difference
+    own, pipe = {"USER": "child", "OPTIONS": {"sslmode": "require"}}, tmp_path / "pipe"
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(connections.settings, "shop", parent)
+        send_databases(SimpleNamespace(stdin=pipe.open("wb")))
+        patch.setitem(connections.settings, "shop", own)
+        use_databases(json.loads(pipe.read_bytes()))
+
+    assert own == parent
+
+
+def test_a_path_is_sent_as_text_and_other_objects_are_left_out(tmp_path):
+    options, pipe = {"sslcert": tmp_path, "cursor_factory": object}, tmp_path / "pipe"
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(connections.settings, "shop", {"OPTIONS": options})
+        send_databases(SimpleNamespace(stdin=pipe.open("wb")))
+
+    assert json.loads(pipe.read_bytes())["shop"] == {"OPTIONS": {"sslcert": str(tmp_path)}}

@@ -3,9 +3,20 @@
 from __future__ import annotations
 
 import logging
+import sys
+from io import BytesIO, TextIOWrapper
 from types import SimpleNamespace
 
-from django_pgjobs.worker.process_changes import changing_logger, once, patch, temporary_changes
+import pytest
+
+from django_pgjobs.worker.process_changes import (
+    changing_logger,
+    once,
+    patch,
+    set_log_record_factory,
+    temporary_changes,
+)
+from django_pgjobs.worker.startup import flush_each_line
 
 
 def test_a_patch_is_undone_when_the_last_worker_stops_and_applied_for_the_next():
@@ -39,3 +50,30 @@ def test_a_logger_is_restored(monkeypatch):
         logger.setLevel(logging.INFO)
 
     assert (logger.handlers, logger.level, logger.propagate) == ([handler], logging.NOTSET, True)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_the_record_factory_is_restored_unless_the_program_replaces_it(monkeypatch, is_replaced):
+    class WorkerRecord(logging.LogRecord): ...
+
+    class LaterRecord(logging.LogRecord): ...
+
+    monkeypatch.setattr(logging, "_logRecordFactory", logging.LogRecord)
+
+    with temporary_changes():
+        set_log_record_factory(WorkerRecord)
+        if is_replaced:
+            logging.setLogRecordFactory(LaterRecord)
+
+    assert logging.getLogRecordFactory() is (LaterRecord if is_replaced else logging.LogRecord)
+
+
+@pytest.mark.parametrize("was_on", [False, True])
+def test_each_line_of_output_is_flushed_while_the_worker_runs(monkeypatch, was_on):
+    monkeypatch.setattr(sys, "stdout", TextIOWrapper(BytesIO(), "utf-8", line_buffering=was_on))
+
+    with temporary_changes():
+        flush_each_line()
+        assert sys.stdout.line_buffering
+
+    assert sys.stdout.line_buffering is was_on

@@ -13,7 +13,10 @@ from django_pgjobs.definitions.process_hooks import hooks
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.process_hooks import prepare_process
+from django_pgjobs.worker.worker import StopReason, Worker
 from tests.app.jobs import Broken, noop
+from tests.worker.options import worker_options
+from tests.worker.turns import registry_of
 
 
 @pytest.fixture(autouse=True)
@@ -91,3 +94,17 @@ def test_workers_and_children_run_jobs_only_after_their_hooks(processes, failing
     assert len(first.result) == len(second.result) == 1
     assert command.read_output().text == "42\n"
     assert "EOF" in command.error
+
+
+@pytest.mark.parametrize("error", [Broken, SystemExit])
+def test_a_worker_fails_to_start_until_its_hooks_succeed(caplog, error):
+    errors = [error("no model")]
+
+    @on_process_start
+    def load():
+        if errors:
+            raise errors.pop()
+
+    assert Worker(worker_options(), registry_of()).run() is StopReason.FAILED
+    assert "no model" in caplog.text
+    assert prepare_process()

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from django_pgjobs.worker.claim import queue_order as queues_module
-from django_pgjobs.worker.claim.queue_order import EMPTY_FOR, QueueOrder
+from django_pgjobs.worker.claim.queue_order import EMPTY_FOR, FORGET_AFTER, KEPT_QUEUES, QueueOrder
 from django_pgjobs.worker.options import parse_queues
 from tests import factories
 from tests.worker.claims import claimer
@@ -177,9 +177,39 @@ def test_replaced_queues_are_served_in_their_new_order():
 
 
 def test_queues_can_be_compared_by_the_highest_priority_of_any_tenant(connection):
-    walker = claimer(a=1, b=1)
+    walker = claimer(empty=1, a=1, b=1)
     walker.order.compares_priorities = True
     for tenant, (queue, priority) in enumerate([("a", 5), ("b", 1), ("b", 9)]):
         factories.pending_job(tenant_id=tenant, queue_name=queue, priority=priority)
 
     assert [job.queue_name for job in walker.claim(connection, 1)] == ["b"]
+
+
+def test_a_large_claim_uses_up_as_many_turns_as_it_has_jobs():
+    order = QueueOrder({"a": 1, "b": 1})
+    order.charge("a", 10)
+
+    assert serve(order, turns=10) == {"b": 10}
+
+
+def test_discovering_a_given_queue_keeps_its_weight():
+    order = QueueOrder({"a": 3, "b": 1})
+    order.add(["a"])
+
+    assert serve(order, turns=8) == {"a": 6, "b": 2}
+
+
+def test_a_queue_that_was_given_or_still_has_pending_jobs_is_not_forgotten(clock):
+    order = QueueOrder({"given": 1})
+    order.add(["given", "pending", "unused"])
+    order.charge("given", 1)
+    clock[0] += FORGET_AFTER
+    order.add(["pending", *map(str, range(KEPT_QUEUES))])
+
+    order.forget_unused(in_flight=set)
+
+    assert order.served & {"given", "pending", "unused"} == {"given", "pending"}
+
+
+def test_a_weight_may_have_spaces_around_its_equals_sign():
+    assert parse_queues("a = 1 b= 2") == {"a": 1, "b": 2}

@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs.store.bypass import NextJob
 from django_pgjobs.worker import capacity
-from django_pgjobs.worker.claim.shares import find_rivals, share_slots
+from django_pgjobs.worker.claim.shares import find_rivals, share_in_order, share_slots
 
 THREADS = 10
 
@@ -168,3 +168,29 @@ def test_a_priority_holds_back_only_its_own_tenants_jobs():
     of_another = next_job("b", 3, tenant=1)
 
     assert find_rivals([of_another, behind, urgent]) == [urgent, of_another]
+
+
+def test_an_aged_job_lets_only_as_high_a_priority_compete_as_any_before_it():
+    jobs = [
+        next_job(f"job{order}", order, priority=priority)
+        for order, priority in enumerate((-5, -1, -3, -1))
+    ]
+
+    assert find_rivals(jobs) == [jobs[0], jobs[1], jobs[3]]
+
+
+def test_a_claim_in_order_goes_to_all_names_of_the_tenant_that_lacks_its_share():
+    jobs = [next_job("a", tenant=1), next_job("b", tenant=2), next_job("c", tenant=2)]
+
+    (pick,) = share_in_order(jobs, {(1, "a"): 20, (3, "a"): 1000}, 10, Random(1))
+
+    assert (pick.tenant_id, pick.names, pick.jobs) == (2, ["b", "c"], 10)
+
+
+def test_prefetched_jobs_count_toward_a_share_by_the_slots_that_they_keep_busy():
+    load, rivals = capacity.Load(THREADS), [next_job("a", tenant=1), next_job("a", tenant=2)]
+    load.times.note([("fast", 0.005)])
+
+    picks = share_slots(rivals, load, {(1, "fast"): 16, (2, "slow"): 5}, 4, Random(1))
+
+    assert [(pick.tenant_id, pick.jobs) for pick in picks] == [(1, 4)]

@@ -11,11 +11,14 @@ import pytest
 
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CompletedJob
+from django_pgjobs.states import Outcome
+from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.watchdog import VitalThread
 from django_pgjobs.worker.worker import StopReason, Worker
 from tests import factories
 from tests.fix_workers import PATIENCE, wait_until
+from tests.worker.options import worker_options
 from tests.worker.test_attempts import new_attempt
 from tests.worker.test_pool_routing import registry_of
 from tests.worker.test_watchdog import die
@@ -145,3 +148,56 @@ def test_a_restart_does_not_wait_forever(busy, monkeypatch):
     busy.worker._plan_restart()
 
     wait_until(lambda: busy.worker.is_stopping, "the worker stops", patience=PATIENCE / 2)
+
+
+def test_the_exit_codes_are_stable():
+    codes = {"ASKED": 0, "ISOLATED": 1, "STUCK": 3, "FAILED": 4, "JOBS_DIED": 5, "EXHAUSTED": 6}
+
+    assert {reason.name: reason.value for reason in StopReason} == codes
+
+
+@pytest.mark.parametrize("hung", ["claimer", "heartbeat", "finisher"])
+def test_a_hung_thread_stops_the_worker_and_fails_its_liveness_probe(monkeypatch, caplog, hung):
+    monkeypatch.setattr("django_pgjobs.worker.worker.CHECK_EVERY", 0)
+    monkeypatch.setattr("django_pgjobs.worker.worker.vital_loops", probed := [])
+    worker = Worker(worker_options(), registry_of(die))
+    for name in {"claimer", "heartbeat", "finisher"} - {hung}:
+        getattr(worker._feeds[0], name)._note_waiting()
+
+    assert worker._wait_for_reason() is StopReason.STUCK
+
+    wait_until(lambda: f"thread=pgjobs-{hung}" in caplog.text, "the thread is named")
+    assert len(probed) == 1
+
+
+@pytest.mark.parametrize(
+    ("outcome", "waits"),
+    [
+        (Success(1, 1, None), True),
+        (Ending(id=1, fence_token=1, outcome=Outcome.FAILED), True),
+        (Ending(id=1, fence_token=1, outcome=Outcome.RELEASED), False),
+    ],
+)
+def test_an_isolated_worker_waits_to_record_a_job_that_ran_until_it_is_told_to_stop(
+    outcome, waits
+):
+    worker, attempt = Worker(worker_options(), registry_of(die)), new_attempt()
+    attempt.outcome = outcome
+    worker._feeds[0].in_flight.add([attempt])
+    worker._stop_as_isolated()
+    worker.stop()
+
+    worker._wait_for_database()
+
+    assert worker._stops.empty() is waits
+
+
+def test_another_stuck_thread_does_not_postpone_a_restart(monkeypatch):
+    worker = Worker(worker_options(), registry_of(die))
+    worker._plan_restart()
+    planned = worker._restart_by
+    monkeypatch.setattr("django_pgjobs.worker.worker.monotonic", lambda: planned)
+
+    worker._plan_restart()
+
+    assert worker._restart_by == planned

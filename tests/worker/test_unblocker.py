@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from math import inf
 
+from django.db import connection as django_connection
+
 from django_pgjobs import Limit
-from django_pgjobs.worker.unblocker import Unblocker
+from django_pgjobs.worker.unblocker import StrayFinder, Unblocker
 from tests import factories
 from tests.producer.test_waking import listen
 from tests.store import rows
@@ -54,3 +56,38 @@ def test_only_a_known_job_is_freed_from_a_limit_that_it_no_longer_has(connection
     Turns(connection, registry_of(limits=(limit,))).admission.prepare(connection)
 
     assert rows.pending_ids() == [stray.id]
+
+
+def test_the_timer_is_that_of_the_rate_limit_that_opens_first(connection):
+    limits = (Limit("bank", per_hour=1, per_tenant=True),)
+    worker = Turns(connection, registry_of(limits=limits))
+    for tenant in (1, 2):
+        factories.pending_jobs(2, tenant_id=tenant)
+    first, _ = worker.begin()
+    connection.execute("UPDATE limit_uses SET used_at = used_at - interval '40 min'")
+
+    worker.end(first)
+
+    assert 0 < worker.unblocker.due_in() < 1800
+
+
+def test_a_sweep_counts_the_jobs_of_every_page_and_queue(connection, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.unblocker.GATES_AT_MOST", 2)
+    for number, queue in enumerate("aaabb"):
+        rows.blocked_job(f"group 0/{number}", queue_name=queue)
+
+    assert Unblocker(lambda queue: 0, listen=False).unblock_all(connection) == 5
+
+
+def test_the_scan_for_removed_limits_goes_through_all_gates_and_starts_over(db, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.unblocker._STRAY_LINES", 1)
+    monkeypatch.setattr("django_pgjobs.worker.unblocker.monotonic", lambda: inf)
+    finder = StrayFinder(registry_of(limits=[Limit(name, at_a_time=1) for name in "bc"]))
+    rows.blocked_job("limit c")
+    strays = []
+
+    for gate in ("limit d", "limit a"):
+        strays.append(rows.blocked_job(gate, tenant_id=7).id)
+        for _ in range(2):
+            finder.look(django_connection)
+        assert rows.pending_ids() == strays

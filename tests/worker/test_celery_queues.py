@@ -1,0 +1,61 @@
+"""The queues that a worker leaves to ``celery worker``."""
+
+from __future__ import annotations
+
+import pytest
+from django.db import connection
+
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.states import SETTLE_QUEUE
+from django_pgjobs.worker.celery_queues import CeleryQueues, find_celery_queues
+from django_pgjobs.worker.worker import Worker
+from tests.factories import pending_job
+from tests.worker.options import worker_options
+
+
+class Task(JobDefinition):
+    is_foreign = True
+
+
+@pytest.fixture
+def registry(settings):
+    def noop(): ...
+
+    settings.PGJOBS = {"SERVE_CELERY_QUEUES": False}
+    registry = Registry()
+    registry.add(JobDefinition(name="job", function=noop))
+    for queue in ("celery", "default", SETTLE_QUEUE):
+        registry.add(Task(name=f"task.{queue}", function=noop, queue=queue))
+    return registry
+
+
+def test_only_a_queue_with_nothing_but_tasks_is_left(registry, caplog):
+    (feed,) = Worker(worker_options(), registry)._feeds
+
+    assert feed.order.served == {"default", SETTLE_QUEUE}
+    assert feed.claimer.finder.left.declared == {"celery"}
+    assert "queue=default" in caplog.text
+
+
+@pytest.mark.parametrize(("queues", "serves_all"), [({"celery": 1}, False), (None, True)])
+def test_a_worker_can_be_told_to_run_the_tasks(registry, settings, queues, serves_all):
+    settings.PGJOBS = {"SERVE_CELERY_QUEUES": serves_all}
+
+    assert find_celery_queues(worker_options(queues=queues), registry) is None
+
+
+def test_an_undeclared_queue_is_left_for_a_while_after_its_last_task(db, monkeypatch):
+    now, left = 0, CeleryQueues(frozenset())
+    monkeypatch.setattr("django_pgjobs.worker.celery_queues.monotonic", lambda: now)
+    pending_job(queue_name="routed", meta={"celery": {}})
+    assert left.exclude(connection, ["routed", "empty"]) == []
+
+    ActiveJob.objects.update(meta=None)
+    pending_job(queue_name="empty")
+    for _ in range(2):
+        assert left.exclude(connection, ["routed", "empty"]) == ["empty"]
+
+    now += 60
+    assert left.exclude(connection, ["routed"]) == ["routed"]

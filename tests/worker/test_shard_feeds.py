@@ -1,0 +1,89 @@
+"""A worker with several shards: which it serves, and when it drains or stops."""
+
+from __future__ import annotations
+
+import pytest
+from django.db import connections
+
+from django_pgjobs.store.connections.sessions import Session
+from django_pgjobs.worker.worker import Worker
+from tests.factories import pending_job
+from tests.worker.options import worker_options
+from tests.worker.turns import registry_of
+
+
+@pytest.fixture(autouse=True)
+def _shards(settings, monkeypatch):
+    """Configure a second shard. Nothing connects to it."""
+    for alias in ("eu", "eu_direct"):
+        monkeypatch.setitem(
+            connections.settings, alias, connections.settings["default"] | {"NAME": "eu"}
+        )
+    settings.PGJOBS = {"SHARDS": {"eu": {"NUMBER": 3, "LISTEN_DATABASE": "eu_direct"}}}
+
+
+@pytest.fixture
+def worker():
+    return Worker(worker_options(shards=["eu"], steals=True), registry_of())
+
+
+@pytest.mark.parametrize(
+    ("options", "aliases"),
+    [
+        ({}, ["default", "eu"]),
+        ({"steals": True}, ["default", "eu"]),
+        ({"shards": ["eu"]}, ["eu"]),
+        ({"shards": ["eu"], "steals": True}, ["eu", "default"]),
+    ],
+)
+def test_each_shard_is_served_once_with_its_own_listener(options, aliases):
+    served = worker_options(**options).served
+
+    assert [one.database for one in served] == aliases
+    assert served[aliases.index("eu")].listen_database == "eu_direct"
+
+
+def test_only_the_other_shards_are_stolen_from(worker):
+    assert worker._turns._last == ["default"]
+
+
+def test_the_listener_connects_through_its_own_alias(worker):
+    listener = worker._feeds[0]._listener
+
+    assert (listener._session.alias, listener._is_hosted) == ("eu_direct", False)
+
+
+def test_one_unreachable_shard_does_not_stop_the_worker(worker):
+    worker._stop_as_isolated()
+
+    assert not worker.is_stopping
+
+
+def test_a_drain_lasts_until_it_has_ended_on_every_shard(worker):
+    for feed in worker._feeds:
+        worker._set_draining(feed, is_drained=True)
+
+    for feed, room in zip(worker._feeds, (0, 1), strict=True):
+        worker._set_draining(feed, is_drained=False)
+        assert feed.admission.room("default") == room
+
+
+@pytest.mark.parametrize("news", ["a pending job", "a claim"])
+def test_until_empty_needs_two_empty_checks_in_a_row_of_every_shard(db, worker, monkeypatch, news):
+    monkeypatch.setattr(Session, "connection", connections["default"])
+    for pause in ("CHECK_EVERY", "_RECHECK_EMPTY_EVERY"):
+        monkeypatch.setattr(f"django_pgjobs.worker.worker.{pause}", 0)
+    first, second = worker._feeds
+    worker._stop_as_empty(second)
+    if news == "a claim":
+        worker._submit([])
+    else:
+        job = pending_job()
+        worker._stop_as_empty(second)
+        job.delete()
+
+    for feed in (first, second) * 2:
+        assert not worker.is_stopping
+        worker._stop_as_empty(feed)
+
+    assert worker.is_stopping
