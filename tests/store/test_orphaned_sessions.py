@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from django_pgjobs.store.handlers import cancel_orphaned_query
+import psycopg
+
+from django_pgjobs.store.handlers import (
+    cancel_orphaned_query,
+    end_orphaned_session,
+    is_session_working,
+)
+from tests.fix_database import TIMEOUT, wait_until_blocked
+from tests.fix_workers import wait_until
 from tests.store.rows import HOUR
 
 JUST_NOW = timedelta(0)
@@ -27,3 +35,35 @@ def test_a_comment_identifies_only_an_open_transaction_from_before_the_loss(conn
         handler.execute(f"{comment} SELECT 1")
         assert cancel_orphaned_query(worker, None, comment, opened=HOUR, lost=JUST_NOW)
         assert not cancel_orphaned_query(worker, None, comment, opened=HOUR, lost=HOUR)
+
+
+def test_a_working_session_is_recognized_and_its_query_cancelled(background, connect):
+    worker, handler, comment = connect(), connect(), "/* job 1 */"
+    pid = handler.info.backend_pid
+    worker.execute("SELECT pg_advisory_lock(1)")
+    query = background(handler.execute, f"{comment} SELECT pg_advisory_xact_lock(1)")
+    try:
+        wait_until_blocked(worker, handler)
+        assert is_session_working(worker, pid, None, age=HOUR)
+        assert is_session_working(worker, None, comment, age=HOUR)
+        assert is_session_working(worker, None, None, age=JUST_NOW)
+        assert not is_session_working(worker, -1, None, age=JUST_NOW)
+
+        cancel_orphaned_query(worker, pid, None, opened=JUST_NOW, lost=JUST_NOW)
+
+        assert isinstance(query.exception(TIMEOUT), psycopg.errors.QueryCanceled)
+    finally:
+        worker.execute("SELECT pg_advisory_unlock(1)")
+    wait_until(lambda: not is_session_working(worker, pid, None, age=JUST_NOW), "it is idle")
+
+
+def test_only_the_session_with_the_label_of_the_job_is_ended(connect):
+    worker, handler, other = connect(), connect(), connect()
+    handler.execute("BEGIN; SET LOCAL application_name = 'job 1'; SELECT pg_advisory_lock(1)")
+    other.execute("BEGIN; SET LOCAL application_name = 'job 2'")
+
+    end_orphaned_session(worker, None, "job 1", opened=HOUR, lost=JUST_NOW)
+
+    worker.execute(f"SET LOCAL lock_timeout = '{TIMEOUT} s'; SELECT pg_advisory_xact_lock(1)")
+    handler.close()
+    assert other.execute("SELECT 1").fetchone() == (1,)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 from django.contrib.auth.models import Group
 from django.db import connections, transaction
@@ -16,13 +18,14 @@ from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store import handlers
 from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.connections.stateless import warn_of_unusable_function
-from django_pgjobs.store.finish import Recorded
+from django_pgjobs.store.finish import Recorded, Success
 from django_pgjobs.store.sql.plans import function_name
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
 from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
+from tests.store import rows
 from tests.worker.claims import claimer
 from tests.worker.running import run_attempt
 
@@ -67,10 +70,10 @@ def test_effect_and_success_commit_together(run):
         assert ActiveJob.objects.get().status == JobStatus.RUNNING
         return {"ok": True}
 
-    outcome = run(handler)
+    outcome = run(handler, batch_id=rows.add_batch())
 
     job = CompletedJob.objects.get()
-    assert outcome == Recorded(job.id, job.fence_token)
+    assert outcome == Recorded(job.id, job.fence_token, job.batch_id)
     assert (job.status, job.result) == (JobStatus.COMPLETED, {"ok": True})
     assert Group.objects.count() == 1
 
@@ -209,6 +212,32 @@ def test_a_broken_transaction_is_a_failure(run):
 
     assert outcome.outcome == Outcome.FAILED
     assert Group.objects.count() == 0
+
+
+def test_the_receipts_of_all_workers_complete_their_jobs_with_result_and_log(db):
+    wrapper, unfinished = connections["default"], factories.running_job()
+    for worker in "ab":
+        job = factories.running_job(worker=worker)
+        rows.insert("job_cursors", job_id=job.id, fence_token=1, cursor="1")
+        handlers.save_receipt(wrapper, Success(job.id, job.fence_token, "7", log="Paid."))
+
+    handlers.complete_committed_jobs(wrapper, limit=2)
+
+    assert list(CompletedJob.objects.values_list("result", "log")) == [(7, "Paid.")] * 2
+    assert ActiveJob.objects.get() == unfinished
+
+
+@pytest.mark.parametrize("run", [True], indirect=True)
+def test_a_job_whose_output_is_not_stored_yet_commits_a_receipt(run, connection):
+    def handler(context):
+        context._sink = SimpleNamespace(add=lambda *write: None, flush=lambda: False)
+        context.write("Paid.")
+        return 7
+
+    outcome = run(handler)
+
+    assert ActiveJob.objects.get().status == JobStatus.RUNNING
+    assert handlers.read_receipt(connection, outcome.id, outcome.fence_token).result == "7"
 
 
 @pytest.mark.parametrize("run", [True], ids=["in a worker"], indirect=True)
