@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import signal
 import subprocess
 import sys
 import threading
+from concurrent.futures import Future
+from contextvars import ContextVar, copy_context
 
 from django.apps import AppConfig
 
 from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.worker.pools import child
-from django_pgjobs.worker.run.stopping.leftovers import end_leftovers
+from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
+from django_pgjobs.worker.run.stopping.origins import is_fenced
+from django_pgjobs.worker.run.stopping.sharing import find_shared
 
 #: What all jobs can reach.
 SHARED = []
@@ -92,11 +98,59 @@ def leave_thread(context, is_cancelled):
         mark_cancelled(context)
 
 
+async def list_shared(context):
+    """Return the names of the things that must outlast this attempt."""
+    queue, event = asyncio.Queue(), asyncio.Event()
+    things = {
+        "handler": asyncio.current_task(),
+        "consumer": asyncio.create_task(queue.get()),
+        "waiter": asyncio.create_task(event.wait()),
+        "future": Future(),
+        "thread": threading.Thread(),
+        "argument": Future(),
+        "variable": Future(),
+    }
+    context.arguments["future"] = things["argument"]
+    ContextVar("future").set(things["variable"])
+    SHARED.extend([queue, event, context, copy_context()])
+    SHARED.extend(things[name] for name in ("handler", "future", "thread"))
+    await asyncio.sleep(0)
+    shared = find_shared(context)
+    SHARED.clear()
+    return [name for name, thing in things.items() if id(thing) in shared]
+
+
+async def leave_tasks(context):
+    """Return whether its own task is cancelled, and whether a shared one is fenced."""
+    ended = asyncio.Event()
+
+    async def serve():
+        await ended.wait()
+        return is_fenced(context)
+
+    own = asyncio.create_task(serve())
+    SHARED.append(asyncio.create_task(serve()))
+    await aend_leftovers(context)
+    ended.set()
+    return [own.cancelled(), await SHARED.pop()]
+
+
+class AlwaysInStep(Lifecycle):
+    def is_shielded(self, context):
+        return True
+
+
+class ShieldedJob(JobDefinition):
+    lifecycle = AlwaysInStep()
+
+
 def register(jobs):
     plain = get_pid, command, write, raise_signal, set_alarm, exhaust, fork
-    for function in (*plain, leave_programs, leave_thread):
+    for function in (*plain, leave_programs, leave_tasks, leave_thread, list_shared):
         jobs.add(JobDefinition(name=function.__name__, function=function))
     jobs.add(JobDefinition(name="hang", function=hang, timeout="2 h", progress_timeout="1 h"))
+    jobs.add(JobDefinition(name="extended", function=hang))
+    jobs.add(ShieldedJob(name="shielded", function=hang, timeout=False, progress_timeout="1 h"))
     jobs.add(JobDefinition(name="count_jobs", function=count_jobs, chunk=2))
 
 

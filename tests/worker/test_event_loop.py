@@ -556,10 +556,22 @@ class TestWatchdog:
         assert loop.overdue.empty() is not is_overdue
         assert loop.stuck.empty()
 
-    def test_a_stuck_loop_is_reported_once(self, block):
+    def test_a_stuck_loop_is_reported_once(self, block, caplog):
         loop, attempt = block(patience=0)
 
+        assert caplog.text.count("The event loop is blocked") == 1
         assert loop.stuck.get_nowait() is attempt
+        assert loop.stuck.empty()
+
+    def test_a_loop_that_answers_is_not_stuck(self, make_loop, monkeypatch):
+        monkeypatch.setattr("django_pgjobs.worker.pools.loop._CHECK_EVERY", 3600)
+        loop = make_loop(patience=0)
+
+        for _ in range(2):
+            loop.pool._watch.check()
+            loop.pool.call((answered := threading.Event()).set)
+            assert answered.wait(PATIENCE)
+
         assert loop.stuck.empty()
 
 
@@ -595,6 +607,32 @@ def test_stalled_attempts_can_be_removed(full):
 
     assert [outcome.id for outcome in loop.outcomes(2)] == [1, 2]
     assert loop.pool.remove_stalled(0) == []
+
+
+def test_waiting_attempts_keep_their_order_and_do_not_stall_while_a_slot_is_free(make_loop):
+    async def handler(): ...
+
+    loop = make_loop(may_start=lambda timeout: False)
+    usual, express = loop.attempt(handler, 1), loop.attempt(handler, 2)
+    express.is_express = True
+
+    loop.pool.submit([usual, express])
+
+    assert loop.pool.remove_stalled(0) == []
+    assert loop.pool.begin_drain() == [express, usual]
+
+
+def test_a_slot_goes_to_the_next_attempt_when_its_handler_returns(make_loop):
+    order = []
+
+    async def handler(context):
+        order.append(context.id)
+        await asyncio.sleep(0)
+        order.append(context.id)
+
+    make_loop(size=1).run(handler, 3)
+
+    assert order == [1, 1, 2, 2, 3, 3]
 
 
 def test_stopping_cancels_handlers_and_requeues_their_jobs(loop):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import faulthandler
 import subprocess
 import sys
 
 import pytest
 
+from django_pgjobs.worker.run.stacks import stack_of_dump
 from tests.fix_workers import ROOT
 
 # Each allocation starts a collection, which lets the other thread run, as a finalizer can.
@@ -54,3 +56,19 @@ def test_a_garbage_collection_does_not_corrupt_the_stack_that_is_being_read():
     )
 
     assert (done.returncode, done.stdout) == (0, "collecting\n"), done.stderr
+
+
+def test_the_latest_dump_of_a_process_reads_like_a_traceback(tmp_path):
+    def earlier(file):
+        faulthandler.dump_traceback(file, all_threads=False)
+
+    def latest(file):
+        faulthandler.dump_traceback(file, all_threads=False)
+
+    with (tmp_path / "dump").open("w") as file:
+        earlier(file)
+        latest(file)
+
+    stack = stack_of_dump((tmp_path / "dump").read_text())
+    assert "in earlier" not in stack
+    assert stack.splitlines()[-2].endswith("in latest")

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 from django.utils.decorators import sync_and_async_middleware
 
-from django_pgjobs import Cancel
+from django_pgjobs import Cancel, signals
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.definitions.definition import JobDefinition
@@ -40,14 +40,15 @@ class Pools:
     def __init__(self):
         self.started, self.released, self.stopping = (threading.Event() for _ in range(3))
         self.caught, self.registry = SimpleQueue(), Registry()
-        needs = factory.PoolDependencies(
+        self.exhausted = threading.Event()
+        self.needs = needs = factory.PoolDependencies(
             settings=get_settings(),
             registry=self.registry,
             worker_id="worker-a",
             random=Random(1),
             on_stuck_threads=bool,
             on_stuck_loop=bool,
-            on_exhaustion=bool,
+            on_exhaustion=self.exhausted.set,
             may_start=lambda timeout: True,
         )
         loads = {name: Load(1) for name in ("threads", "async", "processes")}
@@ -131,6 +132,7 @@ def test_a_force_stop_interrupts_a_chunk_and_halts_it_after_the_grace_period(
 
     assert all(one.has_ended for one in chunk)
     assert is_fenced(chunk[0].context)
+    assert chunk[0].is_cut_short
     assert pools.caught.get(timeout=PATIENCE) is (
         asyncio.CancelledError if is_async else JobTimeout
     )
@@ -187,6 +189,7 @@ def test_all_jobs_of_an_abandoned_handler_time_out_and_free_its_slot(pools, pool
 
     assert [one.outcome.outcome for one in chunk] == ["timeout"] * 2
     assert all(one.outcome.traceback for one in chunk)
+    assert chunk[0].is_cut_short
     assert pools.caught.get(timeout=PATIENCE) is Halted
     wait_until(lambda: waiting.has_ended, "the next job gets the slot")
 
@@ -239,3 +242,50 @@ def test_the_process_pool_has_the_limits_of_the_settings(pools):
     options = pools.group._pools["processes"]._options
 
     assert (options.grace, options.max_jobs, options.max_memory) == (GRACE, 7, 1 << 30)
+
+
+@pytest.mark.parametrize("pools", [{"LEASE_DURATION": 420, "ASYNC_THREADS": 2}], indirect=True)
+def test_the_event_loop_has_the_limits_of_the_settings(pools):
+    loop = pools.group._pools["async"]
+
+    assert (len(loop._lanes), loop._watch._grace, loop._watch._longest_block) == (2, GRACE, 420)
+
+
+def test_backpressure_reaches_every_pool(pools):
+    assert {pool._may_start for pool in pools.group} == {pools.needs.may_start}
+
+
+@pytest.mark.parametrize("pool", ["threads", "async"])
+def test_a_pool_reports_a_memory_error(pools, pool):
+    async def handler():
+        raise MemoryError
+
+    pools.registry.add(JobDefinition(name="tests.job", function=handler))
+
+    pools.group.submit([new_attempt(pool=pool)])
+
+    assert pools.exhausted.wait(PATIENCE)
+
+
+def test_a_handler_that_has_returned_is_not_abandoned(pools):
+    for attempt in (new_attempt(pool="threads"), new_attempt(pool="async")):
+        StuckHandlers(pools.group._pools, bool, bool).abandon(attempt)
+
+        assert attempt.outcome is None
+
+
+def test_a_thread_is_abandoned_after_its_timeout_and_the_grace_period(pools, on_signal):
+    def hang(**named):
+        pools.started.set()
+        pools.released.wait(PATIENCE)
+
+    on_signal(signals.job_started, hang)
+    pools.registry.add(JobDefinition(name="tests.job", function=coroutine, timeout=0.001))
+    pools.group.submit([attempt := new_attempt()])
+    assert pools.started.wait(PATIENCE)
+
+    def ring():
+        pools.watch.ring(within=GRACE * 1.5)
+        return attempt.outcome
+
+    assert wait_until(ring, "the attempt ends").outcome == "timeout"

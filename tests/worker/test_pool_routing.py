@@ -67,3 +67,9 @@ def test_processes_are_occasional_if_only_commands_use_them(settings, default, p
     settings.PGJOBS = {"ISOLATE_COMMANDS": True}
 
     assert Routing(registry_of(plain, command), default, POOLS).occasional_pools() == pools
+
+
+def test_an_unknown_job_is_requeued_by_a_thread_and_needs_no_process():
+    routing = Routing(Registry(), "processes", POOLS)
+
+    assert (routing.pool_of("unknown"), routing.occasional_pools()) == ("threads", set())

@@ -101,6 +101,27 @@ def test_attempts_with_a_free_slot_are_not_removed(pool, attempts, gates):
     assert attempts[1].ended.wait(PATIENCE)
 
 
+def test_an_abandoned_thread_takes_no_slot_from_the_waiting_attempts():
+    started, gate, answers = threading.Event(), threading.Event(), [True]
+
+    def work(attempt):
+        started.set()
+        gate.wait(PATIENCE)
+
+    pool = ThreadPool(1, work, lambda timeout: answers.pop() if answers else gate.wait(timeout))
+    pool.submit(attempts := [attempt_in("threads") for _ in range(3)])
+    pool.start()
+    try:
+        assert started.wait(PATIENCE)
+        pool.abandon(attempts[0])
+
+        assert pool.remove_stalled(0) == [attempts[2]]
+        assert pool.begin_drain() == [attempts[1]]
+    finally:
+        gate.set()
+        pool.stop()
+
+
 def test_an_abandoned_thread_is_replaced(pool, attempts, gates):
     pool.submit(attempts)
     assert pool.begun.acquire(timeout=PATIENCE)

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from django_pgjobs.definitions.attempts.context import mark_cancelled, reported_progress
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.worker.capacity import RunTime
@@ -83,3 +84,42 @@ def test_a_job_is_requeued_with_a_delay_if_no_process_starts(pool, resumed):
 
     assert (ending.outcome, ending.delay) == ("released", timedelta(seconds=15))
     assert pool.begin_drain() == []
+
+
+def test_a_process_runs_the_waiting_jobs_in_order_and_is_told_to_stop_them(
+    pool, resumed, monkeypatch
+):
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "tests.worker.child_settings")
+    pool.size = 1
+    cancelled = new_attempt(1, job_name="hang", payload='{"obeys": true}', losses=SUSPECT_AFTER)
+    suspect = new_attempt(2, job_name="get_pid", losses=SUSPECT_AFTER)
+    forced, last = (new_attempt(number, job_name="hang") for number in (3, 4))
+    resumed.set()
+
+    pool.submit([cancelled])
+    wait_until(lambda: reported_progress(cancelled.context), "the first suspect runs")
+    wait_until(lambda: "in hang" in pool.inspect(cancelled).stack, "its stack is shown")
+    pool.submit([suspect])
+    assert pool.is_busy
+    assert pool.remove_stalled(0) == []
+    mark_cancelled(cancelled.context)
+    pool.interrupt(cancelled)
+    wait_until(lambda: suspect.has_ended, "the second suspect has run")
+    assert cancelled.outcome.outcome == suspect.outcome.outcome == "completed"
+
+    pool.submit([forced, last])
+    progress = wait_until(lambda: reported_progress(forced.context), "the next job runs")
+    assert pool.remove_stalled(0) == [last]
+    pool.begin_drain()
+    wait_until(lambda: progress.latest[0], "the handler sees the shutdown")
+    pool.force_stop(forced)
+    wait_until(lambda: forced.is_requeued, "its process is killed")
+
+
+def test_an_express_attempt_goes_ahead_of_the_waiting_ones(pool):
+    usual, express = new_attempt(1), new_attempt(2)
+    express.is_express = True
+
+    pool.submit([usual, express])
+
+    assert pool.begin_drain() == [express, usual]

@@ -8,6 +8,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import timedelta
+from time import monotonic
 from types import SimpleNamespace
 
 import pytest
@@ -21,6 +22,7 @@ from django_pgjobs.definitions.attempts.context import (
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.worker.pools.messages import TimeLimits
 from django_pgjobs.worker.pools.process_runner import ProcessOptions, ProcessRunner
 from tests.fix_workers import PATIENCE, wait_until
 from tests.worker import child_jobs, test_reports
@@ -57,9 +59,9 @@ class Slot:
     def run(self, attempt):
         return self._thread.submit(self._run, attempt).result(PATIENCE)
 
-    def hang(self, **arguments):
+    def hang(self, name="hang", **arguments):
         """Return an attempt whose handler has started, and the future of its outcome."""
-        attempt = attempt_of("hang", **arguments)
+        attempt = attempt_of(name, **arguments)
         outcome = self._thread.submit(self._run, attempt)
         progress = wait_until(lambda: reported_progress(attempt.context), "the job is sent")
         wait_until(lambda: progress.latest == (0, 5, "Waiting"), "its progress arrives")
@@ -96,6 +98,7 @@ def test_a_job_has_its_middleware_and_log_and_sends_its_own_signals(slot, heard)
     assert int(success.result) == slot.prepare().pid
     assert "The middleware has run." in success.log
     assert not attempt.unsent_signals
+    assert attempt.end_leftovers
     assert not slot.runner.is_busy
 
 
@@ -129,6 +132,31 @@ def test_a_fork_exits_when_it_leaves_the_handler(slot, code, exit_code):
 
 def test_only_the_programs_that_other_jobs_cannot_use_are_killed(slot):
     assert json.loads(slot.run(attempt_of("leave_programs")).result) == [-signal.SIGKILL, 0]
+
+
+def test_other_jobs_can_use_only_what_they_can_reach_from_a_module(slot):
+    assert json.loads(slot.run(attempt_of("list_shared")).result) == [
+        "consumer",
+        "future",
+        "thread",
+    ]
+
+
+def test_a_shared_task_is_neither_cancelled_nor_fenced(slot):
+    assert json.loads(slot.run(attempt_of("leave_tasks")).result) == [True, False]
+
+
+def test_progress_postpones_the_kill(slot, settings):
+    # The child's default timeout is an hour.
+    settings.PGJOBS = {"DEFAULT_TIMEOUT": 60}
+    attempt, outcome = slot.hang("extended", obeys=True)
+    (alarm,) = slot.runner._alarms
+
+    wait_until(lambda: slot.watch._pending[alarm] > monotonic() + 1800, "the kill is postponed")
+
+    mark_cancelled(attempt.context)
+    slot.runner.interrupt(attempt)
+    assert outcome.result(PATIENCE).outcome == "completed"
 
 
 def test_a_job_that_was_cancelled_or_withdrawn_does_not_start(slot):
@@ -192,6 +220,8 @@ def test_a_handler_is_killed_after_its_timeout_and_the_grace_period(slot):
 def test_a_cancelled_handler_is_killed_after_the_grace_period(slot):
     process = slot.prepare()
     attempt, outcome = slot.hang()
+    # Not even a step protects a job that has lost its lease.
+    process.shielded_at = monotonic()
     tell_to_stop(attempt.context, StopReason.LEASE_LOST)
     slot.runner.interrupt(attempt)
     slot.watch.ring(within=GRACE / 2)
@@ -200,6 +230,21 @@ def test_a_cancelled_handler_is_killed_after_the_grace_period(slot):
     slot.watch.ring(within=GRACE * 1.5)
 
     assert outcome.result(PATIENCE).outcome == "released"
+
+
+def test_a_cancellation_waits_for_a_step_but_a_hard_time_limit_does_not(slot):
+    process = slot.prepare()
+    attempt, outcome = slot.hang("shielded")
+    slot.runner._note(attempt, TimeLimits(soft=None, hard=3600))
+    mark_cancelled(attempt.context)
+    slot.runner.interrupt(attempt)
+    wait_until(lambda: process.shielded_at, "the process reports the step")
+
+    slot.watch.ring(within=GRACE * 1.5)
+    assert process.killed is None
+    slot.watch.ring(within=timedelta(hours=1))
+
+    assert outcome.result(PATIENCE).outcome == "timeout"
 
 
 def test_suspects_share_a_new_process_and_only_its_first_job_can_be_a_poison_pill(slot):
@@ -212,6 +257,7 @@ def test_suspects_share_a_new_process_and_only_its_first_job_can_be_a_poison_pil
     ]
 
     assert [(one.outcome, one.may_retry) for one in crashes] == [("lost", True), ("lost", False)]
+    assert "SIGKILL" in crashes[0].error_message
 
 
 def test_a_scheduled_command_has_a_process_to_itself(slot, settings):
@@ -233,13 +279,16 @@ def test_a_process_is_due_for_replacement_when_it_reaches_a_limit(slot, monkeypa
 
     assert is_due(max_jobs=jobs)
     assert is_due(max_memory=1 << 20)
+    assert is_due(max_memory=process.memory)
     assert not is_due(max_jobs=jobs + 1, max_memory=1 << 40)
 
 
-def test_a_process_is_replaced_after_a_memory_error(slot):
+def test_a_process_is_replaced_after_a_memory_error(slot, caplog):
     process = slot.prepare()
 
     assert slot.run(attempt_of("exhaust")).outcome == "failed"
+    # The child logs it, because only that has the traceback.
+    assert "job failed" not in caplog.text
     assert not process.is_alive
 
 

@@ -6,6 +6,7 @@ import threading
 from concurrent.futures import wait
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 from queue import SimpleQueue
 from time import monotonic
 
@@ -124,3 +125,20 @@ def test_a_hung_timer_thread_is_detected(watch):
         wait_until(detector.has_stalled, "the hang is detected")
     finally:
         gate.set()
+
+
+def test_an_alarm_rings_once_and_only_at_its_latest_time(watch):
+    rung, gate = [], hold(watch)
+    moved, dropped, kept = (
+        Alarm(partial(rung.append, name)) for name in ("moved", "dropped", "kept")
+    )
+    watch.add(1, Alarm(lambda: watch.add(monotonic() + 3600, moved)))
+    for alarm in (moved, dropped, kept):
+        watch.add(2, alarm)
+    watch.drop(dropped)
+
+    gate.set()
+    catch_up(watch)
+    catch_up(watch)
+
+    assert rung == ["kept"]
