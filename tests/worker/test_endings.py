@@ -10,11 +10,31 @@ from functools import partial
 
 import pytest
 
-from django_pgjobs import Cancel, ChunkedJob, JobContext, Retry, Snooze, signals
+from django_pgjobs import (
+    Backoff,
+    Cancel,
+    ChunkedJob,
+    JobContext,
+    Limit,
+    LimitExhausted,
+    Retry,
+    Snooze,
+    signals,
+)
 from django_pgjobs.conf import LONGEST_DURATION
-from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
+from django_pgjobs.definitions.attempts.context import StopReason, set_captured_log, tell_to_stop
+from django_pgjobs.definitions.attempts.lifecycle import Lifecycle
+from django_pgjobs.definitions.attempts.logs import AttemptLog
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.exceptions import EventRefused, JobInterrupted, JobTimeout, ProcessDied
+from django_pgjobs.exceptions import (
+    EncryptionKeyMissing,
+    EventRefused,
+    JobInterrupted,
+    JobTimeout,
+    NewerPayload,
+    ProcessDied,
+    StorageUnavailable,
+)
 from django_pgjobs.states import FREE_SHUTDOWNS, Outcome
 from django_pgjobs.worker.attempts import Phase
 from django_pgjobs.worker.run.outcomes.end_attempt import decide, end, send_signals, success
@@ -25,6 +45,7 @@ from django_pgjobs.worker.run.outcomes.failures import (
     released,
 )
 from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
+from django_pgjobs.worker.run.outcomes.system_exit import is_success
 from django_pgjobs.worker.run.outcomes.uncounted_attempts import uncounted_after_shutdown
 from tests.worker import test_reports
 from tests.worker.test_attempts import chunk_of, new_attempt
@@ -142,6 +163,7 @@ def test_only_a_third_crash_in_a_new_process_makes_a_poison_pill(losses, is_firs
     ending = process_died(attempt, ProcessDied("Crashed.", exit_code=-11), "", is_first=is_first)
 
     assert (ending.outcome, ending.may_retry) == (Outcome.LOST, may_retry)
+    assert ending.error_class.endswith("ProcessDied" if may_retry else "PoisonPill")
 
 
 def test_a_process_that_the_worker_has_killed_costs_no_attempt():
@@ -299,3 +321,139 @@ def test_a_refused_event_counts_for_a_breaker_only_in_an_outage(is_outage):
     error.is_outage = is_outage
 
     assert classify(started(), error).is_refusal is not is_outage
+
+
+@pytest.mark.parametrize(
+    ("error", "is_kept"), [(JobTimeout(), True), (Snooze(1), False), (Cancel(), False)]
+)
+def test_only_a_failure_keeps_the_log_by_default(error, is_kept):
+    attempt, log = started(), AttemptLog("failed")
+    log.add("Resizing.")
+    set_captured_log(attempt.context, log)
+
+    assert classify(attempt, error).log == ("Resizing." if is_kept else None)
+
+
+@pytest.mark.parametrize("kind", [EncryptionKeyMissing, NewerPayload, StorageUnavailable])
+def test_jobs_that_this_process_cannot_run_are_requeued_and_grouped_by_name(kind):
+    one, other = (
+        classify(attempt, kind("No.")) for attempt in (started(), new_attempt(job_name="other"))
+    )
+
+    assert (one.outcome, one.error_message, one.outages) == ("released", "No.", None)
+    assert (one.has_started, other.has_started) == (True, False)
+    assert one.fingerprint != other.fingerprint
+
+
+@pytest.mark.parametrize(
+    ("backoff", "number", "delay"),
+    [
+        (0, 1, timedelta(seconds=8)),
+        (0, 2, timedelta(seconds=4)),
+        (60, 1, timedelta(minutes=1)),
+        (Backoff(base=3, cap=60), 2, None),
+        (Backoff(base=1, cap=1), 1, timedelta(seconds=8)),
+    ],
+)
+def test_a_failing_probe_waits_for_the_longer_of_its_backoff_and_its_slowdown(
+    backoff, number, delay
+):
+    attempt = started(attempt=number, meta='{"outages": {"breaker": 12}}')
+    attempt.definition = JobDefinition(
+        name="tests.job", function=plain, breaker="bank", backoff=backoff
+    )
+
+    assert classify(attempt, OSError()).delay == delay
+
+
+@pytest.mark.parametrize(
+    ("options", "gate"), [({}, "limit api"), ({"per_tenant": True}, None), ({"by": "shop"}, None)]
+)
+def test_a_job_can_exhaust_the_limit_of_others_only_if_that_has_no_keys(declare, options, gate):
+    @declare(limits=[Limit("other", per_minute=1), Limit("api", per_minute=1, **options)])
+    def ask(shop): ...
+
+    ending = classify(started(gates=("limit api2",)), LimitExhausted("api", 30))
+
+    assert (ending.exhausted_gate, ending.delay) == (gate, timedelta(seconds=30))
+
+
+def test_a_failure_that_a_shutdown_excuses_is_retried_at_once_and_joins_no_error_group():
+    attempt = started()
+    failure = replace(classify(attempt, Retry(delay=60)), may_retry=False)
+
+    ending = uncounted_after_shutdown(attempt, failure)
+
+    assert (ending.may_retry, ending.delay, ending.fingerprint) == (True, timedelta(0), None)
+
+
+def test_a_crash_before_the_start_spares_a_run_once_job():
+    attempt = started(pool="processes", max_attempts=1)
+
+    decide(attempt, process_died(attempt, ProcessDied("", exit_code=-11), "", is_first=True))
+
+    # The job's row decides.
+    assert attempt.outcome.has_started is None
+
+
+@pytest.mark.parametrize(
+    ("is_exact", "is_late", "outcome"),
+    [(True, False, "completed"), (True, True, "cancelled"), (False, False, "cancelled")],
+)
+def test_only_finished_work_overrides_a_cancellation(heard, settings, is_exact, is_late, outcome):
+    settings.PGJOBS = {"EXACT_OUTCOMES": is_exact}
+    attempt = started()
+    attempt.context._is_cut_short = is_late
+    tell_to_stop(attempt.context, StopReason.CANCELLED)
+
+    decide(attempt, success(attempt, None))
+    send_signals([attempt])
+
+    assert heard == [("finished", outcome, False)]
+
+
+def test_each_job_of_an_interrupted_chunk_sends_its_own_error_and_duration(on_signal):
+    chunk, own, sent = chunk_of({}, {}), Cancel("Not needed."), []
+    for seconds, attempt in enumerate(chunk, 1):
+        attempt.started_at, attempt.seconds = 0.0, seconds
+    chunk[0].context.end(own)
+    on_signal(signals.job_finished, lambda error, duration, **_: sent.append((error, duration)))
+
+    with settled():
+        end(chunk, error=(shared := JobInterrupted("Stopped.")))
+
+    assert sent == [(own, 1), (shared, 2)]
+
+
+class TestTasksOfOtherFrameworks:
+    @pytest.fixture
+    def task(self):
+        class TaskLifecycle(Lifecycle):
+            is_external = True
+
+        class Task(JobDefinition):
+            lifecycle = TaskLifecycle()
+
+        attempt = started()
+        attempt.definition = Task(name="tests.job", function=with_context)
+        return attempt
+
+    @pytest.mark.parametrize("reason", [StopReason.CANCELLED, StopReason.ISOLATED])
+    def test_a_success_stands(self, task, heard, settings, reason):
+        settings.PGJOBS = {"EXACT_OUTCOMES": False}
+        tell_to_stop(task.context, reason)
+
+        decide(task, success(task, None))
+        send_signals([task])
+
+        assert heard == [("finished", "completed", False)]
+
+    def test_a_shutdown_excuses_no_failure(self, task):
+        task.context._stopping.set()
+
+        assert classify(task, ProcessDied("Terminated.", exit_code=-15)).outcome == "failed"
+
+    def test_an_exit_is_no_success(self, task, settings):
+        settings.PGJOBS = {"EXACT_OUTCOMES": True}
+
+        assert not is_success([task], SystemExit(0))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import decimal
+import sys
 import threading
 from contextvars import Context
 from functools import partial, wraps
@@ -13,15 +14,17 @@ from asgiref.sync import async_to_sync
 from django.utils.translation import get_language
 
 from django_pgjobs import Cancel, Retry, Snooze, keep_partial_work, signals
-from django_pgjobs.definitions.attempts.context import running_job
+from django_pgjobs.definitions.attempts.context import StopReason, running_job
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.run.execution import AsyncExecution
 from django_pgjobs.worker.run.outcomes.end_attempt import end
+from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from tests import factories
+from tests.fix_workers import wait_until
 from tests.store import calls
 from tests.worker.running import run_attempt
 from tests.worker.test_attempts import chunk_of, new_attempt
@@ -161,6 +164,47 @@ class TestChunks:
 
         assert bool(chunk[0].context._overtime.seconds) is is_extended
 
+    def test_the_handler_is_not_called_without_a_decodable_job(self, call):
+        ran = []
+
+        def handler(jobs):
+            ran.append(jobs)
+
+        assert names_of(call(handler, *chunk_of(UNDECODABLE), chunk=2)) == ["failed"]
+        assert ran == []
+
+    def test_all_jobs_of_a_withdrawn_chunk_are_requeued(self, call):
+        chunk = chunk_of({}, {})
+        chunk[0].is_withdrawn = True
+
+        assert names_of(call(plain, *chunk)) == ["released"] * 2
+
+    def test_a_timeout_fences_the_job_that_the_handler_runs_as(self, call):
+        def handler(jobs):
+            pass_timeout()
+
+        chunk = chunk_of(UNDECODABLE, {})
+
+        assert names_of(call(handler, *chunk, chunk=2, timeout="1 h")) == ["failed", "timeout"]
+        assert is_fenced(chunk[1].context)
+
+    @pytest.mark.parametrize(
+        ("size", "done", "failed"), [(1, 0, 0), (2, 2, 0), (2, 1, 1), (2, 0, 2)]
+    )
+    def test_an_exit_is_final_for_the_jobs_that_it_skips(self, call, settings, size, done, failed):
+        settings.PGJOBS = {"EXACT_OUTCOMES": True}
+
+        def handler(jobs):
+            for job in jobs[:done]:
+                job.complete()
+            sys.exit(0)
+
+        outcomes = call(handler, *chunk_of(*[{}] * size), chunk=2)
+
+        assert [one.may_retry for one in outcomes if one.outcome != "completed"] == [
+            False
+        ] * failed
+
 
 class TestLateEndings:
     @pytest.mark.parametrize(
@@ -172,6 +216,7 @@ class TestLateEndings:
             (ValueError, True, "failed"),
             (Retry, False, "failed"),
             (MemoryError, False, "failed"),
+            (KeyboardInterrupt, False, "failed"),
             (Cancel, False, "cancelled"),
             (partial(Snooze, 1), False, "snoozed"),
         ],
@@ -230,3 +275,18 @@ def test_a_call_counts_toward_the_run_time_that_prefetching_uses(call):
     call(plain, attempt := new_attempt(), run_time=SimpleNamespace(note=noted.append))
 
     assert noted == [attempt.seconds]
+
+
+def test_a_job_is_fenced_if_its_lease_turns_out_lost_after_it_has_returned(call):
+    call(plain, attempt := new_attempt())
+
+    cancel_lost(attempt, StopReason.LEASE_LOST)
+
+    wait_until(lambda: is_fenced(attempt.context), "its leftovers are ended")
+
+
+def test_a_falsy_result_is_stored(call):
+    def handler():
+        return 0
+
+    assert call(handler)[0].result == "0"

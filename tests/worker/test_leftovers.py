@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import logging
+import os
 import signal
 import subprocess
 import threading
@@ -16,7 +18,9 @@ from django.db import OperationalError, connections
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.exceptions import LeaseLost
+from django_pgjobs.worker.pools.lanes import ClosingExecutor
 from django_pgjobs.worker.run.connections.cleanup import (
+    QueryMonitor,
     cancel_queries,
     clean_connections,
     close_connections,
@@ -24,8 +28,10 @@ from django_pgjobs.worker.run.connections.cleanup import (
 from django_pgjobs.worker.run.executors import track_calls
 from django_pgjobs.worker.run.slots import repair_slot
 from django_pgjobs.worker.run.stopping import leftovers, programs
+from django_pgjobs.worker.run.stopping.halts import HaltableExecutor, Halted, end_calls
+from django_pgjobs.worker.run.stopping.interrupts import release_logging_locks
 from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_leftovers
-from django_pgjobs.worker.run.stopping.origins import create_task, is_fenced
+from django_pgjobs.worker.run.stopping.origins import create_task, fence, is_fenced
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
 from tests.fix_workers import PATIENCE, wait_until
@@ -163,6 +169,22 @@ class TestConnections:
 
         assert slot.submit(query, "SELECT 1").exception() is None
 
+    def test_only_a_finished_thread_loses_its_pooled_connection(self, configure, monkeypatch):
+        def connect():
+            query("SELECT 1")
+            return connections["default"]
+
+        configure(CONN_MAX_AGE=0, OPTIONS={"pool": {"min_size": 1}})
+        monkeypatch.setattr(QueryMonitor, "is_started", True)
+        with ThreadPoolExecutor(1) as thread:
+            wrapper = thread.submit(connect).result()
+            repair_slot(new_attempt())
+            assert wrapper.connection is not None
+
+        repair_slot(new_attempt())
+
+        assert wrapper.connection is None
+
 
 def test_an_event_loop_that_is_left_running_does_not_reach_the_next_job(background):
     def run_job(loop):
@@ -173,3 +195,40 @@ def test_an_event_loop_that_is_left_running_does_not_reach_the_next_job(backgrou
 
     with closing(asyncio.new_event_loop()) as loop:
         assert background(run_job, loop).result(PATIENCE) is None
+
+
+@pytest.mark.parametrize(("kind", "is_late"), [(HaltableExecutor, True), (ClosingExecutor, False)])
+def test_a_call_in_another_thread_is_halted_after_the_grace_period(job, settings, kind, is_late):
+    settings.PGJOBS = {"TIMEOUT_GRACE": 0.001}
+    job._expires_at = -1.0 if is_late else None
+    started, released = threading.Event(), threading.Event()
+
+    def work():
+        started.set()
+        while not released.is_set():
+            os.sched_yield()
+
+    async def end(call):
+        await end_calls(job)
+        return await asyncio.to_thread(call.exception, PATIENCE)
+
+    with kind(1) as executor:
+        try:
+            call = call_as(job, executor.submit, work)
+            assert started.wait(PATIENCE)
+            fence(job)
+
+            assert isinstance(asyncio.run(end(call)), Halted)
+        finally:
+            released.set()
+
+
+def test_the_logging_locks_of_an_interrupted_thread_are_released():
+    handler = logging.Handler()
+    handler.acquire()
+    handler.acquire()
+
+    release_logging_locks()
+
+    with pytest.raises(RuntimeError):
+        handler.release()

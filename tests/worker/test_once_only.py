@@ -72,7 +72,8 @@ def test_a_job_that_always_crashes_before_its_start_ends_up_dead(connection):
 
 
 @pytest.mark.parametrize("is_reaped", [True, False])
-def test_a_job_does_not_start_after_its_lease_is_lost(connection, is_reaped):
+def test_a_job_does_not_start_after_its_lease_is_lost(connection, monkeypatch, is_reaped):
+    monkeypatch.setattr("django_pgjobs.worker.run.execution._PAUSES", [0, 0])
     noop.using(max_attempts=1).enqueue()
     attempt = claim(connection)
     if is_reaped:

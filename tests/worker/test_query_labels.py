@@ -5,10 +5,11 @@ from __future__ import annotations
 from contextvars import copy_context
 
 import pytest
-from django.db import connections
+from django.db import connections, transaction
 
 from django_pgjobs import JobContext
 from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.store.connections import poolers
 from django_pgjobs.store.monitoring.jobs import comment_of
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests.app.jobs import noop
@@ -38,3 +39,16 @@ def test_the_comment_that_a_force_stop_looks_for_comes_first(connection, monkeyp
     pid = wrapper.connection.info.backend_pid
     ((sent,),) = connection.execute("SELECT query FROM pg_stat_activity WHERE pid = %s", [pid])
     assert sent.startswith(f"{comment_of(42)} /* context */")
+
+
+def test_behind_a_pooler_a_transaction_without_comments_is_labeled(tables, monkeypatch):
+    wrapper, context = connections["default"], copy_context()
+    monkeypatch.setattr(poolers, "_pooled", {"default"})
+    monkeypatch.setattr(wrapper, "execute_wrappers", [QueryMonitor(comments=False).execute])
+    context.run(set_running_job, JobContext(id=42, name="n"))
+
+    with transaction.atomic():
+        context.run(query)
+        assert wrapper.connection.info.parameter_status("application_name") == comment_of(42)
+
+    assert wrapper.connection.info.parameter_status("application_name") != comment_of(42)

@@ -6,7 +6,7 @@ import contextvars
 
 import psycopg
 import pytest
-from django.db import connection, connections
+from django.db import ProgrammingError, connection, connections
 from django.db.backends.signals import connection_created
 
 from django_pgjobs import JobContext
@@ -94,7 +94,7 @@ def test_comments_can_be_disabled(kept):
 
 
 def test_a_query_that_would_be_prepared_is_left_as_it_is(as_handler, kept, monkeypatch):
-    monkeypatch.setitem(kept.settings_dict, "OPTIONS", {"prepare_threshold": 5})
+    monkeypatch.setitem(kept.settings_dict, "OPTIONS", {"prepare_threshold": 0})
 
     assert as_handler(OWN_QUERY) == (OWN_QUERY,)
 
@@ -124,13 +124,25 @@ def test_a_connection_is_watched_once(kept):
         "SELECT pg_try_advisory_lock(1, 2)",
         "CREATE TEMPORARY TABLE IF NOT EXISTS scratch (n int)",
         "LISTEN orders",
+        "RESET ROLE",
+        "LOAD 'auto_explain'",
+        "PREPARE own AS SELECT 1",
+        "CREATE LOCAL TEMP TABLE scratch ()",
+        "CREATE GLOBAL TEMP TABLE scratch ()",
+        "SELECT pg_advisory_lock_shared(1)",
+        "DECLARE own CURSOR WITH HOLD FOR SELECT 1",
+        "/* of a\ntool */ SET ROLE NONE",
     ],
 )
-def test_session_state_does_not_leak_into_the_next_job(as_handler, query):
+def test_state_that_outlives_a_transaction_is_recognized(query):
+    assert leaves_state(query)
+
+
+def test_session_state_does_not_leak_into_the_next_job(as_handler):
     pid = "SELECT pg_backend_pid()"
     before = as_handler(pid)
 
-    as_handler(query)
+    as_handler("SET search_path = 'elsewhere'")
 
     assert as_handler(pid) != before
 
@@ -155,8 +167,12 @@ def test_session_state_does_not_leak_through_a_connection_pool(pooled, clean):
     assert run(pid) == before
 
     run("SET search_path = 'elsewhere'")
-
     assert run(pid) != before
+    with pytest.raises(ProgrammingError):
+        run("SET search_path = 'elsewhere'; COMMIT; SELECT FROM missing")
+    clean()
+
+    assert run("SHOW search_path") != ("elsewhere",)
 
 
 @pytest.mark.parametrize(
@@ -166,6 +182,7 @@ def test_session_state_does_not_leak_through_a_connection_pool(pooled, clean):
         "/* SET ROLE NONE */ SELECT 1",
         "SET LOCAL search_path = 'elsewhere'",
         "SET TRANSACTION READ ONLY",
+        "PREPARE TRANSACTION 'order'",
         "SET CONSTRAINTS ALL IMMEDIATE",
         "SELECT set_config('pgjobs.tenant', '7', true)",
         "SELECT pg_advisory_xact_lock(1)",
@@ -219,3 +236,21 @@ def test_a_refused_query_does_not_hide_whose_lock_a_shared_session_holds(as_hand
     with psycopg.connect(**kept.get_connection_params(), autocommit=True) as other:
         locks = "SELECT FROM pg_locks WHERE locktype = 'advisory' AND pid = %s"
         wait_until(lambda: not other.execute(locks, [pid]).rowcount, "the lock is free")
+
+
+def test_a_monitor_watches_new_connections_until_it_stops(kept, monkeypatch):
+    monkeypatch.setattr(QueryMonitor, "is_started", False)
+    monitor = QueryMonitor(comments=False)
+
+    monitor.start()
+    try:
+        kept.ensure_connection()
+        assert QueryMonitor.is_started
+        assert monitor.execute in kept.execute_wrappers
+    finally:
+        monitor.stop()
+    kept.close()
+    kept.ensure_connection()
+
+    assert not QueryMonitor.is_started
+    assert monitor.execute not in kept.execute_wrappers

@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
-from django.db import OperationalError, connection, connections, transaction
+from django.db import DatabaseError, OperationalError, connection, connections, transaction
 
-from django_pgjobs import JobContext, Snooze
+from django_pgjobs import JobContext, Retry, Snooze
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import JobInterrupted, JobTimeout
 from django_pgjobs.models import ActiveJob, JobAttempt
@@ -169,3 +169,20 @@ def test_a_checkpoint_is_saved_on_a_new_connection(run):
         assert context.cursor == 7
 
     assert run(handler, max_attempts=1) == []
+
+
+def test_an_outage_counts_if_it_is_elsewhere_or_the_handler_asks_for_a_retry(db, monkeypatch):
+    with pytest.raises(DatabaseError) as raised:
+        write_to_standby()
+    retry, unstarted = Retry(), started(max_attempts=1)
+    retry.__cause__, unstarted.phase = raised.value, Phase.CLAIMED
+
+    assert classify(started(), raised.value).outcome == "released"
+    assert classify(unstarted, raised.value).outcome == "released"
+    assert classify(started(), retry).outcome == "failed"
+    for key in ("HOST", "PORT", "NAME", "USER"):
+        with monkeypatch.context() as patch:
+            patch.setattr(
+                connections["default"], "settings_dict", connection.settings_dict | {key: "other"}
+            )
+            assert classify(started(), raised.value).outcome == "failed"
