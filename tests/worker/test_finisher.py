@@ -9,14 +9,17 @@ from random import Random
 from types import SimpleNamespace
 
 import pytest
+from psycopg import errors
 
 from django_pgjobs import enqueue_batch, operations, signals
 from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.definitions.attempts.output import START, Output
+from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EXPECTED, Outcome
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.finish import Ending, Recorded, Success
 from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher, parts_of
@@ -27,7 +30,8 @@ from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
 from tests.app.jobs import noop
 from tests.factories import WORKER
-from tests.store.calls import claim_jobs
+from tests.store.calls import claim_jobs, complete
+from tests.store.rows import blocked_job, pending_ids, select
 
 
 @pytest.fixture
@@ -154,7 +158,8 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
     factories.pending_job(max_attempts=1)
     attempt = claim(connection)
     job_id, token = attempt.key
-    failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, error_message="5 €")
+    texts = dict.fromkeys(["error_class", "error_message", "traceback", "log"], "5 €")
+    failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, **texts)
     connection.execute(
         "ALTER TABLE job_attempts ADD CONSTRAINT latin1 "
         "CHECK (convert_to(error_message, 'LATIN1') <> '')"
@@ -165,6 +170,7 @@ def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
         connection.execute("ALTER TABLE job_attempts DROP CONSTRAINT latin1")
 
     assert CompletedJob.objects.get().error_message == r"5 \u20ac"
+    assert select(", ".join(texts), "job_attempts") == [(r"5 \u20ac",) * 4]
 
 
 @pytest.fixture
@@ -290,6 +296,7 @@ def test_a_failure_does_not_count_once_the_breaker_of_its_key_is_open(finisher, 
 def test_dependents_that_a_late_cancellation_reaches_are_announced(finisher, connection):
     job, announced = noop.enqueue(), []
     dependent = noop.using(after=job).enqueue()
+    cleanup = noop.using(after_ended=dependent).enqueue()
     attempt = claim(connection)
     job.cancel()
     finisher.submit(attempt, Success(*attempt.key, None, overrides_cancellation=True))
@@ -304,6 +311,7 @@ def test_dependents_that_a_late_cancellation_reaches_are_announced(finisher, con
         signals.jobs_cancelled.disconnect(note)
 
     assert (job.status, announced) == ("completed", [dependent.id])
+    assert pending_ids() == [cleanup.id]
 
 
 def test_an_expected_error_does_not_count_as_a_death(finisher, start):
@@ -353,3 +361,106 @@ def test_a_requeue_that_ends_a_jobs_only_attempt_is_logged(finisher, start, capl
     finisher.take_step()
 
     assert [one.levelname for one in caplog.records if hasattr(one, "outcome")] == ["ERROR"]
+
+
+def test_an_outcome_is_kept_while_the_history_is_locked(connection, finisher, start):
+    attempt = start()
+    finisher.submit(attempt, Success(*attempt.key, "7"))
+    with connection.transaction():
+        connection.execute("LOCK jobs_completed")
+        with pytest.raises(errors.LockNotAvailable):
+            finisher.take_step()
+
+    finisher.take_step()
+
+    assert CompletedJob.objects.get().result == 7
+
+
+def test_atomic_and_ordinary_successes_share_a_batch(connection, finisher, start):
+    atomic, ordinary = start(), start()
+    complete(connection, atomic.job)
+    finisher.submit(atomic, Recorded(*atomic.key))
+    finisher.submit(ordinary, Success(*ordinary.key, None))
+
+    finisher.take_step()
+
+    assert select("status", "jobs_completed") == ["completed"] * 2
+
+
+def test_attempts_are_measured_by_what_happened_to_them(connection, finisher, start):
+    endings = {
+        "cancelled": {"is_suspension": True},
+        "failed": {"retries_call": True},
+        "snoozed": {},
+        "suspended": {"is_suspension": True},
+    }
+    for name, values in endings.items():
+        attempt = start(job_name=name)
+        attempt.seconds = 0.0
+        finisher.submit(attempt, ending_of(attempt, Outcome.SNOOZED, **values))
+    ActiveJob.objects.filter(job_name="cancelled").update(cancel_requested=True)
+
+    finisher.take_step()
+    finisher._measurements.write(connection)
+
+    assert select("job_name, kind", "job_statistics") == [(name, name) for name in endings]
+
+
+def test_only_recorded_failures_count_for_a_breaker(connection, finisher, start):
+    def pay():
+        pass
+
+    finisher._tally._registry.add(JobDefinition(name="pay", function=pay, breaker="bank"))
+    lost, *others = (start(job_name="pay") for _ in range(3))
+    connection.execute("DELETE FROM jobs_active WHERE id = %s", [lost.job.id])
+    for attempt in (lost, *others):
+        finisher.submit(attempt, ending_of(attempt))
+
+    finisher.take_step()
+    finisher._tally.exchange(connection)
+
+    assert select("subject, failures", "outcome_counts") == [("breaker bank", 2)]
+
+
+def test_a_member_of_a_batch_hands_its_permit_on(finisher, start):
+    factories.LimitFactory()
+    waiting, preferred = blocked_job("limit bank", queue_name="mail"), []
+    finisher._unblocker = Unblocker(lambda queue: preferred.append(queue) or 1, listen=False)
+    attempt = start(batch_id=factories.JobBatchFactory().id)
+    attempt.job.gates = ["limit bank"]
+    finisher.submit(attempt, Success(*attempt.key, None))
+
+    finisher.take_step()
+
+    assert (pending_ids(), preferred) == ([waiting.id], ["mail"])
+
+
+def test_a_slot_is_freed_even_if_the_next_job_cannot_be_unblocked(
+    connection, finisher, start, load
+):
+    attempt = start()
+    attempt.job.gates = ["limit bank"]
+    finisher.submit(attempt, Success(*attempt.key, None))
+
+    with connection.transaction():
+        connection.execute("LOCK limits")
+        with pytest.raises(errors.LockNotAvailable):
+            finisher.take_step()
+
+    assert (CompletedJob.objects.count(), load.free) == (1, 10)
+
+
+def test_output_is_stored_when_it_is_due_and_before_its_outcome(finisher, start, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.worker.finish.output.monotonic", lambda: 0)
+    quiet, writing = start(), start()
+    output = writing.context._output = Output(finisher.output, writing.key, 1)
+    output.write(START, "a")
+    finisher.take_step()
+    assert select("text", "pgjobs_output") == ["a"]
+
+    output.write(START, "b")
+    for attempt in (quiet, writing):
+        finisher.submit(attempt, Success(*attempt.key, None))
+    finisher.take_step()
+
+    assert select("text", "pgjobs_output") == ["a", "b"]

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import os
+import socket
 import threading
 from datetime import timedelta
 from random import Random
@@ -12,7 +14,9 @@ import pytest
 
 from django_pgjobs.administration import operations
 from django_pgjobs.administration.operations.workers import drain_worker
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.context import StopReason
+from django_pgjobs.definitions.attempts.inspections import inspection_of
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.hung_jobs import request_inspection
@@ -20,6 +24,7 @@ from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
+from django_pgjobs.worker.run.stacks import Snapshot
 from tests import factories
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs, complete
@@ -60,8 +65,8 @@ def heartbeat(tables, in_flight, unwanted, queues, worker):
         check_interval=timedelta(seconds=1),
         queues=queues.copy,
         concurrency=10,
-        slots=lambda queue: {},
-        channel=None,
+        slots=lambda queue: {"threads": 10},
+        channel="wake",
         release="b41f9c2",
         measurements=Measurements(),
         on_drain=worker.drains.append,
@@ -167,7 +172,7 @@ def test_the_second_check_learns_of_a_loss(heartbeat, attempt, connection, unwan
     heartbeat.check()
     heartbeat.check()
 
-    assert attempt.is_lost
+    assert attempt.context._stop_reason == StopReason.LEASE_LOST
     assert unwanted == [attempt]
 
 
@@ -229,7 +234,7 @@ def test_handlers_are_interrupted_one_lease_after_the_last_beat(
 
     now += 2
     heartbeat._after_error()
-    assert (attempt.is_lost, unwanted) == (True, [attempt])
+    assert (attempt.context._stop_reason, unwanted) == (StopReason.ISOLATED, [attempt])
 
 
 def test_a_force_stop_is_told_from_a_lost_lease(heartbeat, attempt, unwanted):
@@ -279,12 +284,14 @@ def test_a_stop_signal_is_recorded_before_the_next_beat_is_due(heartbeat, worker
     assert connection.execute("SELECT is_stopping FROM job_workers").fetchall() == [(True,)]
 
 
-def test_a_worker_that_stops_removes_its_row(heartbeat):
+def test_a_worker_that_stops_removes_its_row_and_writes_its_measurements(heartbeat):
     heartbeat.beat()
+    heartbeat._measurements.note_claim("default", [], 0.003)
 
     heartbeat._before_end()
 
     assert not JobWorker.objects.exists()
+    assert select("kind", "job_statistics") == ["claim"]
 
 
 def test_a_cancellation_is_noticed_between_beats(heartbeat, attempt):
@@ -325,3 +332,61 @@ def test_a_stack_is_stored_only_while_it_is_requested(heartbeat, attempt, connec
         heartbeat.beat()
 
         assert select("inspection IS NOT NULL", "jobs_active") == [is_stored]
+
+
+def test_a_beat_describes_the_worker_and_writes_its_measurements(heartbeat, attempt):
+    heartbeat._measurements.note_claim("default", [attempt.job], 0.003)
+
+    heartbeat.beat()
+
+    row = JobWorker.objects.get()
+    assert (row.hostname, row.pid, row.release) == (socket.gethostname(), os.getpid(), "b41f9c2")
+    assert (row.concurrency, row.running, row.slots) == (10, 1, {"default": {"threads": 10}})
+    assert select("channel, is_stopping IS TRUE", "job_workers") == [("wake", False)]
+    assert select("started", "queue_minutes") == [1]
+
+
+def test_a_lock_on_the_workers_row_does_not_fail_a_beat(heartbeat, attempt, connection):
+    heartbeat.beat()
+    heartbeat._session.connection.execute("SET lock_timeout = '10ms'")
+    ActiveJob.objects.update(lease_expires=(now := factories.server_now()))
+
+    with connection.transaction():
+        connection.execute("SELECT FROM job_workers FOR UPDATE")
+        heartbeat.beat()
+
+    assert ActiveJob.objects.get().lease_expires > now
+
+
+def test_beats_checks_and_progress_each_have_their_own_interval(
+    heartbeat, attempt, worker, monkeypatch
+):
+    def step_at(seconds):
+        monkeypatch.setattr("django_pgjobs.worker.finish.heartbeat.monotonic", lambda: seconds)
+        attempt.context.progress(seconds)
+        heartbeat.take_step()
+        return len(worker.drains), ActiveJob.objects.get().progress["current"]
+
+    heartbeat._stopping.set()
+    assert [step_at(seconds) for seconds in (0, 0.5, 1)] == [(1, 0), (1, 0), (1, 1)]
+    ActiveJob.objects.update(cancel_requested=True)
+    step_at(2)
+    assert attempt.context.is_cancelled
+    assert [step_at(seconds) for seconds in (29, 30)] == [(1, 29), (2, 30)]
+
+
+def test_a_failed_inspection_does_not_prevent_the_next(
+    heartbeat, attempt, in_flight, connection, settings
+):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    factories.pending_job(tenant_id=7)
+    (job,) = claim_jobs(connection).jobs
+    in_flight.add([other := Attempt(job, context_of(job, WORKER, threading.Event()), "threads")])
+    heartbeat._inspect = lambda one: {other: Snapshot("stack", "log")}[one]
+    for one in (attempt, other):
+        request_inspection(connection, one.job.id, duration=timedelta(hours=1))
+
+    heartbeat.beat()
+
+    found = inspection_of(ActiveJob.objects.get(id=job.id))
+    assert (found.stack, found.log) == ("stack", "log")

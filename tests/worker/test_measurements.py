@@ -13,6 +13,7 @@ from django_pgjobs.conf.releases import release_or_checksum
 from django_pgjobs.maintenance.statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from django_pgjobs.models.job_names import JobPeriod
 from django_pgjobs.states import JobStatus, Outcome
+from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.monitoring.statistics import (
     MinuteCount,
     QueueHistory,
@@ -25,6 +26,7 @@ from django_pgjobs.worker.finish.measurements import Measurements
 from tests import factories
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs
+from tests.store.rows import select
 
 SAMPLER = PendingSampler(unresponsive_after=timedelta(minutes=1))
 
@@ -215,3 +217,34 @@ def test_statistics_of_a_job_are_merged_after_a_day_and_kept_for_a_week(connecti
 
     assert [report.is_full for report in reports] == [True, False]
     assert JobPeriod.objects.get().completed == 2
+
+
+def test_batches_add_up_by_queue_job_and_bucket(connection):
+    def attempt(queue, name, seconds):
+        job = ClaimedJob(1, name, 0, queue, 0, 0, 1, 1, 3, 1, "{}", 1, None)
+        return Attempt(job, None, "threads", seconds=seconds)
+
+    measurements = Measurements()
+    ended = [attempt("a", "pay", seconds) for seconds in (7.0, 2.0, 5.0, None)]
+    ended.append(attempt("b", "ship", 1.0))
+    for _ in range(2):
+        measurements.note_claim("a", [one.job for one in ended], 0.003)
+        measurements.note_endings((one, *ending) for one in ended for ending in (DIED, LOST))
+    for _ in range(2):
+        measurements.write(connection)
+
+    columns = "queue_name, job_name, bound, count, microseconds"
+    assert select(columns, "job_statistics", "kind = 'failed'") == [
+        ("a", "pay", 5, 4, 14_000_000),
+        ("a", "pay", 10, 2, 14_000_000),
+        ("b", "ship", 1, 2, 2_000_000),
+    ]
+    for kind in ("wait", "dead", "lost"):
+        assert select("job_name, count", "job_statistics", f"kind = '{kind}'") == [
+            ("pay", 8),
+            ("ship", 2),
+        ]
+    assert select("queue_name, started, failed, dead", "queue_minutes") == [
+        ("a", 10, 8, 8),
+        ("b", 0, 2, 2),
+    ]

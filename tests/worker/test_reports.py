@@ -96,7 +96,11 @@ def test_a_handler_sits_under_seven_frames(declare, worker):
 
 
 @pytest.mark.parametrize("divisor", [1, 0], ids=["returns", "raises"])
-def test_a_cancelled_handler_is_reported_as_cancelled(declare, worker, heard, caplog, divisor):
+def test_a_cancelled_handler_is_reported_as_cancelled(
+    declare, worker, heard, caplog, *, settings, divisor
+):
+    settings.PGJOBS = settings.PGJOBS | {"POLL_INTERVAL": MOMENT / 4}
+
     @declare(name="tests.reported")
     def handler(context):
         operations.cancel([context.id])

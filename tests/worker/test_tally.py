@@ -22,6 +22,7 @@ from django_pgjobs.store.finish import Ending, Recorded, Success
 from django_pgjobs.worker.finish import tally as tally_module
 from django_pgjobs.worker.finish.tally import Tally
 from tests import factories
+from tests.store.rows import PAST, add_count, select
 
 MINUTE = timedelta(minutes=1)
 
@@ -326,3 +327,69 @@ def test_a_probe_counts_for_its_key_and_its_breaker_even_after_an_error(
     tally.exchange(connection)
 
     assert counts(connection) == [("breaker mail", 1, 1), ("breaker mail/7", 0, 1)]
+
+
+def test_a_former_name_shares_the_budget_even_before_an_exchange(registry, tally):
+    budget = RetryBudget(ratio=0.5, minimum=1)
+    registry.add(
+        JobDefinition(name="post", function=post, former_names=["send"], retry_budget=budget)
+    )
+
+    tally.note([(claimed("send"), ending())] * 3 + [(claimed("post"), Success(1, 1, None))] * 4)
+
+    assert tally.judge(claimed("send"), ending()).spread == MINUTE
+
+
+def test_a_budget_does_not_use_the_period_of_the_breaker(connection, registry, tally):
+    budget = RetryBudget(minimum=1, period=60 * MINUTE)
+    registry.add(JobDefinition(name="post", function=post, breaker="mail", retry_budget=budget))
+    add_count("job post", counted_at=factories.server_now() - 10 * MINUTE)
+    tally.note([(claimed("post"), Success(1, 1, None))])
+
+    tally.exchange(connection)
+
+    assert tally.judge(claimed("post"), ending()).spread > timedelta(0)
+
+
+def test_a_worker_opens_a_failing_key_and_changes_no_other_breaker(connection, registry, tally):
+    breaker = django_pgjobs.Breaker("mail", per_tenant=True)
+    registry.add(JobDefinition(name="post", function=post, breaker=breaker))
+    factories.BreakerFactory(name="due", state="open", retry_at=PAST)
+    down, up = (replace(claimed("post"), breaker=f"mail/{key}", is_watched=True) for key in "12")
+    tally.note([(down, ending()), (up, Success(1, 1, None))] * 10)
+
+    tally.exchange(connection)
+
+    states = dict(select("name, state", "breakers"))
+    assert states == {"bank": "closed", "due": "open", "mail": "closed", "mail/1": "open"}
+
+
+def test_breakers_are_declared_again_after_a_lock_and_every_ten_minutes(
+    connection, connect, tally, monkeypatch
+):
+    factories.BreakerFactory(job_names=["pay"])
+    with connect() as other, other.transaction():
+        other.execute("SELECT FROM breakers FOR UPDATE")
+        tally.exchange(connection)
+    tally.exchange(connection)
+    assert Breaker.objects.get().minimum == 10
+
+    Breaker.objects.update(minimum=4)
+    monkeypatch.setattr(tally_module, "monotonic", lambda: monotonic() + 600)
+    tally.exchange(connection)
+
+    assert Breaker.objects.get().minimum == 10
+
+
+def test_a_failed_probe_counts_once_a_lock_is_gone(connection, session, tally, monkeypatch):
+    monkeypatch.setattr(tally_module, "monotonic", lambda: 10**9)
+    factories.BreakerFactory(state="half_open", changed_at=factories.server_now() - MINUTE)
+    session.connection.execute("SET lock_timeout = '10ms'")
+    tally.note([(claimed("pay"), ending())])
+    with connection.transaction():
+        connection.execute("LOCK outcome_counts")
+        tally.exchange(session.connection)
+
+    tally.exchange(connection)
+
+    assert counts(connection) == [("breaker bank", 0, 1), ("job pay", 0, 1)]
