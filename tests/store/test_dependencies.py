@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import psycopg
 import pytest
 from django.db import connection
 
@@ -177,6 +178,7 @@ def test_a_job_is_not_judged_until_all_its_parents_have_finished():
     (resolved,) = dependencies.resolve_dependents(connection, [job.held_by])
 
     assert (resolved.gate, resolved.reason) == (f"job {running.id}", None)
+    assert select("gate", "pgjobs_gate_changes") == [resolved.gate]
 
 
 def test_an_unmet_condition_names_the_parent_that_had_to_succeed():
@@ -201,3 +203,185 @@ def test_a_batch_counts_a_purged_member_without_an_outcome_as_cancelled():
     counts = batches.count_batch(connection, batch)
 
     assert (counts.completed, counts.dead, counts.cancelled, counts.unneeded) == (1, 1, 1, 0)
+
+
+def test_a_job_can_wait_neither_for_itself_nor_for_a_later_job():
+    jobs = ids(factories.pending_jobs(2))
+    wanted = [(jobs[0], dependencies.Dependency(one, is_batch=False, wants="end")) for one in jobs]
+
+    assert {one.missing_id for one in dependencies.add_dependencies(connection, wanted)} == {*jobs}
+
+
+def test_a_job_that_is_redriven_for_later_waits_for_its_parent_and_then_its_time():
+    parent, job = completed_job(), factories.scheduled_job()
+    rows.add_dependency(job.id, parent.id)
+
+    gates = dependencies.hold_jobs(connection, [job.id])
+    (resolved,) = dependencies.resolve_dependents(connection, gates)
+
+    assert (gates, resolved.queue_name) == ([f"job {parent.id}"], None)
+    assert select("status", "jobs_active") == ["scheduled"]
+
+
+def test_a_redriven_member_takes_back_its_batchs_callback_but_not_its_hook():
+    batch = rows.add_batch()
+    member, hook = pending_job(batch_id=batch), pending_job()
+    callback = blocked_job("limit bank", group_key="g", is_probe=True, started_at=PAST)
+    rows.add_dependency(callback.id, batch, "end", is_batch=True, status="dead")
+    rows.add_dependency(hook.id, member.id, "failure", status="dead")
+
+    gates = dependencies.hold_dependents(connection, [member.id])
+
+    assert sorted(gates) == [f"batch {batch}", "group 0/g", "limit bank"]
+    assert select("id, is_probe", "jobs_active", "status = 'blocked'") == [(callback.id, False)]
+
+
+def test_only_a_fallback_itself_may_redrive_a_member_after_a_checkpoint():
+    member, fallback = cancelled_job(batch_id=rows.add_batch()), pending_job(started_at=PAST)
+    rows.add_dependency(fallback.id, member.batch_id, "failure", is_batch=True)
+    assert dependencies.lock_fallbacks(connection, [member.id], caller=None) == set()
+
+    rows.insert("job_cursors", job_id=fallback.id, fence_token=1)
+
+    assert dependencies.lock_fallbacks(connection, [member.id], caller=None) == {member.id}
+    assert dependencies.lock_fallbacks(connection, [member.id], caller=fallback.id) == set()
+
+
+def test_a_member_stays_in_its_batch_when_it_gets_a_dependent():
+    jobs = member, single = pending_job(batch_id=rows.add_batch()), pending_job()
+
+    assert dependencies.watch_jobs(connection, ids(jobs)) == []
+    assert select("batch_id", "jobs_active") == [member.batch_id, single.id]
+
+
+def test_a_descendant_still_awaits_its_batch():
+    failed, batch = cancelled_job(), rows.add_batch()
+    rows.add_dependency(rows.dependent_of(failed).id, batch, "end", is_batch=True)
+
+    (found,) = dependencies.lock_descendants(connection, [failed.id], limit=10)
+
+    assert found.awaits == [batch]
+
+
+def test_cancelled_dependents_are_found_through_a_batch_unless_its_member_is_left_out():
+    parent, batch = pending_job(), rows.add_batch()
+    member, callback = (cancelled_job(error_class=NOT_MET, batch_id=one) for one in (batch, None))
+    rows.add_dependency(member.id, parent.id)
+    rows.add_dependency(callback.id, batch, is_batch=True)
+
+    assert dependencies.find_dependents(connection, [parent.id], limit=9) == ids(
+        [member, callback]
+    )
+    assert (
+        dependencies.find_dependents(connection, [parent.id], limit=9, without=[member.id]) == []
+    )
+
+
+def test_a_condition_is_not_unmet_while_a_batch_is_unfinished():
+    failed, member = cancelled_job(), pending_job(batch_id=rows.add_batch())
+    job = cancelled_job()
+    rows.add_dependency(job.id, failed.id)
+    assert dependencies.find_unmet(connection, [job.id], manual=True) == {job.id: failed.id}
+
+    rows.add_dependency(job.id, member.batch_id, is_batch=True)
+    assert dependencies.find_unmet(connection, [job.id], manual=True) == {}
+
+
+def test_one_failure_runs_a_fallback_once_no_redrive_can_undo_it():
+    job = rows.dependent_of(cancelled_job(), "failure")
+    rows.add_dependency(job.id, completed_job().id, "failure")
+
+    (held,) = dependencies.resolve_dependents(connection, [job.held_by])
+    assert (held.needs_lock, held.reason, rows.pending_ids()) == (True, None, [])
+
+    dependencies.resolve_dependents(connection, [job.held_by], is_locked=True)
+    assert rows.pending_ids() == [job.id]
+
+
+def test_a_purged_failure_in_a_batch_outweighs_an_unneeded_parent():
+    job = rows.dependent_of(cancelled_job(fingerprint="unneeded"))
+    factories.JobBatchFactory(id=OTHER, purged=1)
+    rows.add_dependency(job.id, OTHER, is_batch=True)
+
+    (held,) = dependencies.resolve_dependents(connection, [job.held_by])
+
+    assert (held.cause_id, held.is_unneeded) == (OTHER, False)
+
+
+def test_a_wait_for_a_batch_is_unsettled_while_a_job_outside_is_unfinished():
+    batch, waiter = rows.add_batch(), pending_job(status="retryable", claims=1)
+    batches.keep_outsiders(connection, batch, [pending_job().id])
+    rows.add_step(waiter.id, kind="batch", awaited_id=batch, is_watched=True)
+    gates = [f"batch {batch}"]
+
+    assert dependencies.resolve_dependents(connection, gates) == []
+    assert dependencies.find_unsettled(connection, gates) == gates
+
+
+def test_a_failure_spreads_through_a_batch_but_not_past_a_job_that_runs_anyway():
+    member = pending_job(batch_id=rows.add_batch())
+    callback, waiter = blocked_job(f"batch {member.batch_id}"), pending_job()
+    rows.add_dependency(callback.id, member.batch_id, is_batch=True)
+    rows.add_step(waiter.id, kind="job", awaited_id=member.id)
+    rows.dependent_of(cleanup := rows.dependent_of(member, "end"))
+
+    affected = chains.list_affected(connection, [member.id], limit=10)
+
+    assert dict(affected) == {callback.id: True, waiter.id: False, cleanup.id: False}
+
+
+def test_each_needed_parent_is_read_once_with_its_name_and_error():
+    batch = rows.add_batch()
+    parents = [cancelled_job(batch_id=one, error_message="No.") for one in (batch, batch, None)]
+    cancelled_job(batch_id=batch, fingerprint="unneeded")
+    rows.add_outcome(batch, OTHER + 1, "cancelled", fingerprint="unneeded")
+    for parent_id in (batch, *ids(parents[1:])):
+        rows.add_dependency(OTHER, parent_id, "end", is_batch=parent_id == batch)
+
+    assert dependencies.read_parents(connection, OTHER) == [
+        dependencies.EndedParent(job.id, job.job_name, "cancelled", None, "No.") for job in parents
+    ]
+
+
+def test_a_batch_counts_each_kind_of_member_and_the_jobs_outside():
+    batch = rows.add_batch()
+    pending_job(batch_id=batch)
+    for status in ("completed", "dead", "cancelled"):
+        completed_job(batch_id=batch, status=status)
+    cancelled_job(batch_id=batch, fingerprint="unneeded")
+    batches.keep_outsiders(
+        connection, batch, ids([pending_job(), cancelled_job(fingerprint="unneeded")])
+    )
+
+    counts = batches.count_batch(connection, batch)
+
+    assert (counts, counts.unneeded, counts.total) == (
+        dependencies.BatchProgress(2, 1, 1, 3),
+        2,
+        7,
+    )
+
+
+def test_a_job_keeps_its_meta_when_it_joins_a_batch_that_is_partly_finished():
+    batch, job = rows.add_batch(), pending_job(meta={"tags": ["a"]})
+    for create in (completed_job, pending_job):
+        create(batch_id=batch)
+
+    assert batches.join_batch(connection, batch, [job.id]) == [batches.Membership(job.id, None)]
+
+    job.refresh_from_db()
+    assert job.meta == {"tags": ["a"], "batch": batch}
+
+
+def test_a_redrive_takes_every_lock_that_a_cancellation_may_choose():
+    dependencies.hold_cancellations(connection)
+
+    own = "locktype = 'advisory' AND pid = pg_backend_pid() AND mode = 'ShareLock'"
+    assert select("objid", "pg_locks", own) == list(range(16))
+
+
+def test_a_transaction_with_an_old_snapshot_cancels_no_dependents(conninfo):
+    with psycopg.connect(conninfo) as other:
+        other.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+
+        assert not dependencies.begin_cancellations(other)

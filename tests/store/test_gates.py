@@ -215,6 +215,7 @@ def test_a_probe_stays_one_behind_a_limit_but_not_behind_a_pause(connection):
         )
 
     assert rows.select("held_by", "jobs_active", "is_probe") == [BANK]
+    assert rows.select("gate", "pgjobs_gate_changes") == [BANK]
 
 
 def test_a_job_that_leaves_a_stalled_line_gets_no_right_to_go_first(connection):

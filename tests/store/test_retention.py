@@ -97,3 +97,38 @@ def test_a_cursor_is_kept_while_its_job_can_run_again(create):
     rows.insert("job_cursors", job_id=create().id, fence_token=1, cursor="7")
 
     assert cursors.prune_cursors(connection, limit=10) == (create is completed_job)
+
+
+def test_a_batch_that_is_still_needed_keeps_its_successes():
+    unfinished, parent, awaited = old_batch(), old_batch(), old_batch()
+    pending_job(batch_id=unfinished)
+    rows.add_dependency(completed_job().id, parent, is_batch=True)
+    rows.add_step(OTHER, kind="batch", awaited_id=awaited)
+    for batch, result in [(unfinished, 7), (parent, None), (awaited, 7)]:
+        completed_job(batch_id=batch, completed_at=PAST, result=result, fingerprint="unneeded")
+
+    batches.keep_members(connection, **PARTITION)
+
+    saved = select("batch_id, result::text", "pgjobs_batch_outcomes", "fingerprint = 'unneeded'")
+    assert saved == [(unfinished, None), (parent, "null"), (awaited, "7")]
+
+
+def test_only_the_dependencies_of_the_jobs_in_a_partition_are_dropped_with_it():
+    before, inside, after = (completed_job(completed_at=PAST + n * HOUR) for n in (-1, 0, 1))
+    for job in (before, inside, after):
+        rows.add_dependency(job.id, OTHER)
+
+    dependencies.delete_dependencies(connection, **PARTITION)
+    assert select("job_id", "job_dependencies") == [before.id, after.id]
+
+    dependencies.delete_dependencies(connection, starts_at=None, ends_at=PAST)
+    assert select("job_id", "job_dependencies") == [after.id]
+
+
+def test_a_retention_period_spares_other_jobs_and_the_members_of_an_awaited_batch():
+    for name in ("a", "z"):
+        completed_job(completed_at=PAST, job_name=name)
+    member = completed_job(completed_at=PAST, batch_id=old_batch())
+    rows.add_dependency(pending_job().id, member.batch_id, is_batch=True)
+
+    assert upkeep.lock_old_history_of_job(connection, NAME, retention=HOUR, limit=10) == []

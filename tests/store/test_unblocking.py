@@ -122,6 +122,7 @@ def test_a_limit_with_blocked_jobs_keeps_its_latest_use():
     admission.prune_uses(connection, limit=10)
 
     assert select("gate, used_at", "limit_uses") == [(BANK, PAST)]
+    assert select("gate", "limit_uses", "expires_at > now()") == [BANK]
 
 
 def test_a_group_leaves_its_next_job_blocked_at_another_gate():
@@ -210,10 +211,11 @@ def test_a_job_that_leaves_its_group_still_shares_its_key():
     job = pending_job(group_key="g")
     rows.add_position(GROUP, job.id, 1)
     rows.add_position("key 0/k", job.id, 2)
+    rows.add_position(GROUP, OTHER, 3)
 
     admission.delete_positions(connection, [job.id])
 
-    assert select("gate", "job_places") == ["key 0/k"]
+    assert select("gate, job_id", "job_places") == [(GROUP, OTHER), ("key 0/k", job.id)]
 
 
 def test_only_the_first_starving_job_of_a_line_reserves_its_other_limits():
@@ -238,3 +240,54 @@ def test_resumed_workflows_pass_a_used_up_rate_in_order():
     unblocking.unblock_limits(connection, {BANK: -1}, now=PAST)
 
     assert rows.pending_ids() == [jobs[0].id]
+
+
+def test_a_concurrency_permit_passes_on_from_the_tenant_that_freed_it():
+    factories.LimitFactory(per_period=9)
+    rows.add_use(BANK, last_tenant=2)
+    jobs = [blocked_job(BANK, tenant_id=tenant) for tenant in (1, 2, 3)]
+
+    unblocking.unblock_limits(connection, {BANK: 1})
+
+    assert rows.pending_ids() == [jobs[1].id]
+
+
+def test_each_tenant_gets_one_costly_job_before_any_gets_a_second():
+    factories.LimitFactory(at_a_time=4)
+    jobs = [blocked_job(BANK, tenant_id=tenant, held_cost=2) for tenant in (1, 2, 1)]
+    blocked_job(SHOP, queue_name="mail")
+
+    found = unblocking.unblock_limits(connection, {BANK: 0, SHOP: 0})
+
+    assert {one.gate: one.queues for one in found} == {BANK: ["default"] * 2, SHOP: ["mail"]}
+    assert select("id", "jobs_active", "status = 'blocked'") == [jobs[2].id]
+
+
+def test_a_resumed_workflow_with_one_attempt_passes_a_used_up_rate():
+    factories.LimitFactory(at_a_time=None, per_period=1, period=HOUR)
+    rows.add_use(BANK)
+    job = blocked_job(BANK, claims=1, max_attempts=1, meta={"prepaid": True})
+
+    (limit,) = unblocking.unblock_limits(connection, {BANK: -1}, now=PAST)
+
+    assert (limit.job_id, limit.opens_in // HOUR) == (job.id, 1)
+
+
+def test_jobs_join_their_tenants_group_in_the_given_order():
+    jobs = factories.pending_jobs(2, tenant_id=7, group_key="g")[::-1]
+
+    admission.assign_positions(connection, [*ids(jobs), pending_job().id])
+
+    assert [row[1:] for row in select("place, gate, job_id", "job_places")] == [
+        ("group 7/g", job.id) for job in jobs
+    ]
+
+
+def test_blocked_gates_are_listed_once_and_in_pages():
+    for name in "abbcd":
+        blocked_job(f"limit {name}")
+
+    assert unblocking.list_blocked_gates(connection, after="limit a", limit=2) == [
+        "limit b",
+        "limit c",
+    ]
