@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
+from django_pgjobs.models import Breaker
 from django_pgjobs.store import breakers, steps
 from tests import factories
 from tests.factories import WORKER, running_job
@@ -158,3 +159,89 @@ def test_failures_from_before_the_period_or_a_manual_close_are_not_counted():
     )
 
     assert totals == [breakers.Outcomes("breaker bank", 1, 0)]
+
+
+def test_each_option_can_change_alone():
+    options = {
+        "failure_ratio": 0.5,
+        "minimum": 9,
+        "period": HOUR / 2,
+        "cooldown": HOUR / 4,
+        "probes": 1,
+    }
+    for name in options:
+        for factor in (1, 2):
+            options[name] *= factor
+            declared = breakers.DeclaredBreaker(name="bank", job_names=["pay"], **options)
+
+            assert breakers.declare_breakers(connection, [declared], known=["pay"]) == []
+            assert Breaker.objects.values(*options).get() == options
+
+
+def test_closing_records_who_did_it_and_ends_the_outage():
+    for name in ("bank", "shop"):
+        breaker(name, "open")
+    change = breakers.BreakerChange(
+        name="bank",
+        from_states=["open"],
+        state="closed",
+        reason="Up.",
+        changed_by="anna",
+        pause=HOUR,
+    )
+
+    assert breakers.change_breaker(connection, change, now=FUTURE)
+
+    columns = "name, reason, changed_by, changed_at, opened_at, retry_at"
+    assert select(columns, "breakers", "state = 'closed'") == [
+        ("bank", "Up.", "anna", FUTURE, None, None)
+    ]
+
+
+def test_a_half_open_breaker_counts_all_its_probes_and_the_whole_outage():
+    breaker("bank", "half_open", changed_at=PAST + HOUR)
+    for hours in (0, 2, 3):
+        rows.add_count("breaker bank", counted_at=PAST + hours * HOUR)
+
+    (found,) = breakers.read_breakers(connection, now=PAST + 4 * HOUR)
+
+    assert (found.failures, found.changed_for, found.retry_in) == (10, 4 * HOUR, -4 * HOUR)
+    assert breakers.read_breakers(connection, now=PAST)[0].is_due
+
+
+def test_the_next_probes_wait_for_the_cooldown():
+    breaker("bank", "half_open", cooldown=HOUR)
+    now = factories.server_now()
+
+    assert [breakers.start_probes(connection, name="bank") for _ in range(2)] == [2, 0]
+    assert Breaker.objects.get().retry_at >= now + HOUR
+
+
+def test_a_key_without_failures_probes_for_its_whole_breaker():
+    breaker("bank", "half_open")
+
+    found = breakers.check_breakers(connection, {1: "bank/a"}, {1: "bank"})
+
+    assert found == [breakers.WatchedJob(1, is_watched=False, is_held=False, is_probing_all=True)]
+
+
+def test_a_recent_key_is_pruned_only_if_its_declaration_has_changed():
+    breaker("bank", changed_at=PAST)
+    for name, fields in {
+        "new": {},
+        "probing": {"state": "half_open", "retry_at": factories.server_now(), "probes": 9},
+        "changed": {"probes": 9},
+        "undeclared": {"state": "open", "keyed_by": "shop"},
+    }.items():
+        factories.BreakerFactory(name=name, job_names=[], **{"keyed_by": "bank"} | fields)
+
+    assert breakers.prune_breakers(connection, kept=HOUR, retention=HOUR, limit=10) == 2
+    assert select("name", "breakers") == ["bank", "new", "probing"]
+
+
+def test_a_half_open_breaker_or_key_excuses_a_failure():
+    breaker("bank", "half_open")
+    breaker("shop/a", "half_open", keyed_by="shop", job_names=[])
+
+    assert steps.is_breaker_open(connection, running_job().id, None)
+    assert steps.is_breaker_open(connection, running_job(job_name="other").id, "shop/a")

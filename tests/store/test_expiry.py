@@ -10,7 +10,7 @@ from django_pgjobs.store.maintenance import upkeep
 from tests import factories
 from tests.factories import pending_job, running_job
 from tests.store import rows
-from tests.store.rows import FUTURE, HOUR, PAST
+from tests.store.rows import FUTURE, HOUR, PAST, ids, select
 
 pytestmark = pytest.mark.django_db
 
@@ -52,3 +52,49 @@ def test_waiting_events_past_their_maximum_age_end_oldest_first():
     assert upkeep.expire_jobs(connection, limit=10) == []
     assert expiry.expire_retries(connection, limit=1, events=True) == [jobs[0].id]
     assert expiry.expire_retries(connection, limit=10, events=True) == [jobs[1].id]
+
+
+def test_a_job_that_waits_is_superseded_or_is_an_event_is_no_late_retry():
+    rows.add_step(overdue_job("failed").id, kind="sleep")
+    overdue_job("failed", meta={"former_key": "k"})
+    overdue_job("failed", meta={"data": {"pgjobs_max_age": 0}})
+    without_checkpoint = overdue_job("failed")
+    rows.insert("job_cursors", job_id=without_checkpoint.id, fence_token=1)
+
+    assert expiry.expire_retries(connection, limit=10) == [without_checkpoint.id]
+
+
+def test_a_requeue_or_snooze_is_a_retry_only_after_an_error():
+    overdue_job("snoozed", "released")
+    retries = [overdue_job("snoozed", meta={"outages": {"shutdown": 1}})]
+    for outcome in ("released", "snoozed"):
+        retries.append(job := overdue_job())
+        factories.JobAttemptFactory(job_id=job.id, outcome=outcome, error_class="OSError")
+
+    assert sorted(expiry.expire_retries(connection, limit=10)) == ids(retries)
+
+
+def test_only_events_end_if_retries_may_outlast_their_expiry(settings):
+    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": True}
+    retry = overdue_job("failed")
+    event = overdue_job("failed", meta={"data": {"pgjobs_max_age": 60}})
+    overdue_job(meta={"data": {"pgjobs_max_age": "soon"}})
+
+    expiry.mark_retries(connection, [retry.id])
+    for events in (False, True):
+        expiry.expire_retries(connection, limit=10, events=events)
+
+    assert expiry.find_late_retries(connection, [retry.id]) == []
+    assert select("id", "jobs_active", "meta IS NULL") == [retry.id]
+    assert select("id, status", "jobs_completed") == [(event.id, "dead")]
+
+
+def test_only_a_waiting_retry_is_marked_and_it_keeps_its_meta():
+    retry = overdue_job("snoozed", "failed", meta={"tags": ["a"]})
+    others = [overdue_job("snoozed"), running_job(attempt=2, expires_at=PAST)]
+
+    expiry.mark_retries(connection, ids([retry, *others]))
+
+    retry.refresh_from_db()
+    assert retry.meta == {"tags": ["a"], "expiring_claim": 2}
+    assert select("id", "jobs_active", "meta IS NULL") == ids(others)

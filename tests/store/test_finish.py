@@ -17,6 +17,7 @@ from django_pgjobs.store.finish import (
     end_attempts,
     renew_leases,
     resolve_attempts,
+    start_attempts,
 )
 from tests import factories
 from tests.factories import WORKER
@@ -159,6 +160,20 @@ class TestCompleteJobs:
         )
         assert all(job.result == job.id for job in CompletedJob.objects.all())
 
+    def test_a_job_without_a_result_or_log_does_not_cost_another_its_own(self):
+        values = [(None, "Paid."), ("7", None)]
+        jobs = [factories.running_job() for _ in values]
+        successes = [
+            Success(job.id, job.fence_token, *one) for job, one in zip(jobs, values, strict=True)
+        ]
+
+        complete_jobs(connection, successes, worker_id=WORKER)
+
+        assert set(CompletedJob.objects.values_list("result", "log")) == {
+            (None, "Paid."),
+            (7, None),
+        }
+
     def test_no_success_is_no_error(self):
         assert complete_jobs(connection, [], worker_id=WORKER) == []
 
@@ -234,7 +249,8 @@ class TestEndAttempts:
         delays = {attempt: [] for attempt in (1, 3, 12)}
         for attempt, found in delays.items():
             for _ in range(20):
-                job = factories.running_job(attempt=attempt, max_attempts=99)
+                job = factories.running_job(claims=99, max_attempts=99)
+                ActiveJob.objects.filter(pk=job.pk).update(attempt=attempt)
                 end(connection, job, now=now)
                 job.refresh_from_db()
                 found.append(job.scheduled_at - now)
@@ -601,3 +617,14 @@ class TestResolveAttempts:
 
     def test_no_attempt_is_no_error(self):
         assert resolve_attempts(connection, [], worker_id="worker-a") == []
+
+
+@pytest.mark.parametrize(("given", "used"), [("local", "on"), ("remote_apply", "remote_apply")])
+def test_the_start_of_an_only_attempt_is_committed_durably(given, used):
+    job = factories.running_job()
+    factories.query_value(f"SELECT set_config('synchronous_commit', '{given}', true)")
+
+    start_attempts(connection, [(job.id, job.fence_token)])
+
+    assert factories.query_value("SHOW synchronous_commit") == used
+    assert ActiveJob.objects.get().max_attempts == 1
