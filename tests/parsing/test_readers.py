@@ -5,20 +5,23 @@ from __future__ import annotations
 import json
 import pickle
 import random
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from email.utils import format_datetime
 from functools import partial
 from zoneinfo import ZoneInfo, available_timezones
 
 import pytest
-from django.utils import dateformat, translation
+import time_machine
+from django.utils import dateformat, timezone, translation
 from django.utils.duration import duration_iso_string, duration_string
 
 from django_pgjobs import parsing
 from django_pgjobs.parsing import (
     ParseError,
+    from_project_time,
     parse_boolean,
+    parse_date,
     parse_datetime,
     parse_decimal,
     parse_duration,
@@ -28,6 +31,7 @@ from django_pgjobs.parsing import (
     parse_json,
     parse_list,
     parse_size,
+    parse_time,
     parse_time_zone,
 )
 
@@ -76,6 +80,36 @@ def rng():
         (parse_decimal, Decimal("0.5"), [".5", "0,5", "0,500", 0.5]),
         (parse_json, {"days": 7}, ["{'days': 7}", '{"days": 7,}', "{\u201cdays\u201d: 7}"]),
         (parse_json, ["None, ]", "it's \u201cx\u201d"], ['["None, ]", "it\'s \u201cx\u201d"]']),
+        (parse_json, [False, "a", "b"], ["\ufeff[False,\xa0\u2018a\u2019, \u201eb\u201c, ]"]),
+        (partial(parse_json, parse_float=Decimal), Decimal("0.1"), ["0.1"]),
+        (parse_duration, -HOUR, ["-3600", "- 1h", "\u22121h", "-1:00:00", "-1 days +23:00:00"]),
+        (parse_duration, 1.5 * HOUR, [Decimal(5400), "5.4e3", "PT1,5H", "1 Std und 30 Min"]),
+        (parse_duration, timedelta(seconds=1.001), [1.001, "1.001 s", "0:00:01,001", 1.0009999]),
+        (parse_duration, timedelta(seconds=18e8), ["1800000000 s"]),
+        (parse_duration, timedelta(seconds=3e9), [3e9]),
+        (since, NOW - 24 * HOUR, ["yesterday 3:00", "a day ago"]),
+        (since, NOW + 24 * HOUR, ["tomorrow 3:00", "+1d", "now + 1d", "1 day from now"]),
+        (until, NOW - HOUR, ["-1h", "now-1h", "1h ago"]),
+        (since, NOW, [NOW, datetime(2027, 2, 28, 3), "20270228T030000", "2027-02-28_03:00"]),
+        (since, NOW, ["Sun, 28 Feb 2027 02:00:00 GMT", "February 28th, 2027 3am cet"]),
+        (since, NOW, ["2027-02-27 22:30-03:30", "2027-02-28 02:00:30+00:00:30"]),
+        (since, NOW, ["today 11:00+09:00[Asia/Tokyo]", "today 11:00 +0900 JST"]),
+        (since, NOW, ["today 11:00 (Asia/Tokyo)", "today 11:00 UTC+9"]),
+        (partial(since, now=NOW - 3 * HOUR), NOW, ["today 3:00"]),
+        (parse_date, date(2027, 2, 28), ["2027-02-28", "28-Feb-2027", date(2027, 2, 28)]),
+        (parse_time, time(0), ["midnight", "12am", "0:00", time(0)]),
+        (parse_time, time(12), ["Noon", "12 pm"]),
+        (parse_time, time(13, 2, 3, 500_000), ["1:02:03.5 PM", "13:02:03,5000009"]),
+        (parse_time, time(2, tzinfo=UTC), ["02:00Z", "03:00+01:00"]),
+        (parse_id, 1, [1, "pk=1.", "job_id: 1", "job #1"]),
+        (parse_id, 2**63 - 1, [2**63 - 1]),
+        (parse_list, [], [None, "", " , ", "[]"]),
+        (partial(parse_list, spaces=True), ["a", "b", "c"], ["a b,c", ["a", "b\tc"]]),
+        (parse_size, 1536, [1536.0, "1.5 kB", "1536 B", "1536 bytes", "\uff11536"]),
+        (parse_integer, 7, ["'7'", "\u201c7\u201d", "\u20187\u2019", "\ufeff7\u200b", Decimal(7)]),
+        (parse_decimal, Decimal("0.1"), [0.1, "1e-1"]),
+        (parse_boolean, True, [True, 1, "t", "Y", "ok"]),
+        (parse_boolean, False, [False, 0, "f", "N"]),
     ],
 )
 def test_ordinary_forms_are_read(read, meant, forms):
@@ -114,6 +148,16 @@ def test_ordinary_forms_are_read(read, meant, forms):
         (parse_boolean, "neither", ["maybe", "", 2, None]),
         (parse_json, "line 2, column 1", ['{"a": 1\n"b": 2}', "['a'\n'b']"]),
         (parse_json, "twice|number|range", ['{"a": 1, "a": 2}', "[NaN]", "9" * 5000]),
+        (parse_json, "line 1", ["[,]", "{,}"]),
+        (parse_json, "'b'", ['{"a": 1, "b": 2, "b": 3}']),
+        (parse_duration, "Unix time", [1_600_000_000, 2_999_999_999]),
+        (parse_date, "not a date", ["2027-02-28 03:00", NOW, "soon"]),
+        (parse_time, "time of day", ["0:30 am", "24:00", "03:00 CET", "03:00+24:00"]),
+        (parse_list, "list", [{"a": 1}]),
+        (parse_ids, "not an id", [0, b"1"]),
+        (parse_integer, "ambiguous.*1000", ["1,000", "1.000"]),
+        (parse_decimal, r"ambiguous.*1500.*1\.5", ["1,500"]),
+        (parse_decimal, "not a number", [True, float("inf"), Decimal("NaN")]),
     ],
 )
 def test_doubtful_forms_are_rejected_with_the_cause(read, cause, forms):
@@ -154,6 +198,47 @@ def test_times_come_back_unless_the_clocks_repeat_them(rng):
                     since(text)
             else:
                 assert since(text) == instant, text
+
+
+def test_a_unit_has_english_and_german_names():
+    units = {
+        "weeks": "w wk wks week woche wochen",
+        "days": "d day tag tage tagen",
+        "hours": "h hr hrs hour std stunde stunden",
+        "minutes": "m min mins minute minuten",
+        "seconds": "s sec secs second sek sekunde sekunden",
+        "milliseconds": "ms msec msecs millis millisecond millisekunden",
+        "microseconds": "us \u00b5s \u03bcs microsecond",
+    }
+    for unit, names in units.items():
+        for name in (unit, *names.split()):
+            assert parse_duration(f"2 {name}") == timedelta(**{unit: 2})
+
+
+def test_each_month_and_weekday_is_read_by_its_name():
+    for month in range(1, 13):
+        instant = NOW.replace(month=month)
+        assert since(format_datetime(instant)) == instant
+
+
+def test_times_around_a_clock_change_get_the_right_offset():
+    assert since("2027-10-31 02:30 CEST").utcoffset() == 2 * HOUR
+    assert since("2027-10-31 02:30 CET").utcoffset() == HOUR
+    assert until("24h", now=since("2027-10-30 12:00")) == since("2027-10-31 11:00")
+    assert str(since("2018-11-04", zone=ZoneInfo("America/Sao_Paulo"))).endswith("01:00:00-02:00")
+
+
+def test_the_current_time_zone_is_the_default():
+    with timezone.override("America/New_York"), time_machine.travel(NOW, tick=False):
+        assert parse_datetime("today 21:00") == NOW
+        assert parse_date("today") == date(2027, 2, 27)
+
+
+def test_without_use_tz_only_a_naive_time_gets_the_zone_of_the_project(settings):
+    settings.USE_TZ, settings.TIME_ZONE = False, "Europe/Berlin"
+
+    with timezone.override("Asia/Tokyo"):
+        assert from_project_time(datetime(2027, 2, 28, 3)) == from_project_time(NOW) == NOW
 
 
 def test_time_zones_are_found_in_any_case(rng):
