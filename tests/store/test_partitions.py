@@ -6,18 +6,24 @@ from datetime import UTC, date, datetime, time, timedelta
 
 import psycopg
 import pytest
+from django.db import connection as site
 
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.maintenance.partitions import (
     PARTITIONED,
+    count_default_rows,
     create_default,
     create_partition,
     drop_partition,
+    list_default_days,
     list_partitions,
+    list_publications,
 )
+from django_pgjobs.store.maintenance.restores import rename_partition_keys
 from tests import factories
 
 from .calls import complete
+from .rows import select
 
 DAY = date(2020, 2, 29)
 SHORT = timedelta(milliseconds=200)
@@ -61,7 +67,7 @@ def test_a_partition_is_like_its_parent(connection, table):
 
 
 def test_adjacent_days_meet_without_a_gap(connection):
-    for offset in range(3):
+    for offset in (1, 2, 0):
         create(connection, day=DAY + timedelta(days=offset))
 
     partitions = list_partitions(connection, table="jobs_completed")
@@ -72,8 +78,9 @@ def test_adjacent_days_meet_without_a_gap(connection):
 
 
 def test_rows_of_the_day_move_out_of_default(connection):
-    noon = datetime.combine(DAY, time(12), UTC)
-    for at in (noon, noon + timedelta(days=1)):
+    connection.execute("SET TimeZone = 'America/New_York'; SET lock_timeout = '9s'")
+    midnight = datetime.combine(DAY, time(), UTC)
+    for at in (midnight, midnight + timedelta(days=1)):
         job = factories.running_job()
         complete(connection, job, now=at)
     assert counts(connection, "jobs_completed_default") == [2]
@@ -82,6 +89,9 @@ def test_rows_of_the_day_move_out_of_default(connection):
 
     assert counts(connection, name, "jobs_completed_default") == [1, 1]
     assert CompletedJob.objects.count() == 2
+    assert count_default_rows(connection, table="jobs_completed", limit=9) == 1
+    assert list_default_days(connection, table="jobs_completed") == [DAY + timedelta(days=1)]
+    assert connection.execute("SHOW lock_timeout").fetchone() == ("9s",)
 
 
 def test_completions_go_to_the_partition_of_their_day(connection):
@@ -171,3 +181,25 @@ def test_partitions_belong_to_the_owner_of_the_tables(connection, role, without_
 
         owned = "SELECT tablename FROM pg_tables WHERE tableowner = current_user"
         assert connection.execute(owned).fetchall() == []
+
+
+def test_a_publication_is_at_risk_unless_it_publishes_through_the_parent(db):
+    with site.cursor() as cursor:
+        for name, is_safe in [("direct", False), ("safe", True)]:
+            cursor.execute(
+                f"CREATE PUBLICATION {name} FOR TABLE job_attempts "
+                f"WITH (publish_via_partition_root = {is_safe})"
+            )
+
+    assert list_publications(site) == ["direct"]
+
+
+def test_the_primary_keys_of_partitions_get_new_names_before_each_restore(db):
+    is_key = "conname ~ '^(jobs_completed|job_attempts)_default.*_pkey$'"
+    names = select("conname", "pg_constraint", is_key)
+
+    for _ in range(2):
+        rename_partition_keys(site)
+        names += select("conname", "pg_constraint", is_key)
+
+    assert len(set(names)) == 6

@@ -27,6 +27,7 @@ from tests.fix_database import wait_until_blocked
 from tests.invariants import check_invariants
 
 from .calls import claim_jobs, complete, firing
+from .rows import select
 
 MINUTE = timedelta(minutes=1)
 
@@ -188,6 +189,17 @@ class TestFireSlots:
 
         assert ActiveJob.objects.get().expires_at == now + 6 * MINUTE
 
+    def test_groups_and_keys_apply_beside_jobs_without_them(self):
+        schedule, now = factories.CronScheduleFactory(tenant_id=7), factories.server_now()
+        factories.pending_job(tenant_id=7, idempotency_key="k", expires_at=now)
+        options = [{}, {"group_key": "g", "idempotency_key": "k"}, {"group_key": "g"}]
+        firings = [firing(schedule, now + n * MINUTE, **one) for n, one in enumerate(options)]
+
+        _, first, second = (slot.job_id for slot in fire_slots(connection, firings))
+
+        assert select("id", "jobs_active", "idempotency_key = 'k'") == [first]
+        assert [job for _, job in select("place, job_id", "job_places")] == [first, second]
+
     def test_a_manual_run_is_due_now(self):
         schedule, before = factories.CronScheduleFactory(), factories.server_now()
 
@@ -277,6 +289,23 @@ class TestAdvanceSchedules:
         assert now <= one.last_run_at <= factories.server_now()
         other.refresh_from_db()
         assert (other.last_slot_at, other.next_run_at, other.problem) == (None, now, "bad")
+
+    def test_the_last_scheduled_time_never_goes_back(self):
+        now = factories.server_now()
+        schedule = factories.CronScheduleFactory(last_slot_at=now)
+
+        for until in (None, now - MINUTE):
+            advance = Advance(id=schedule.id, handled_until=until, next_run_at=now)
+            advance_schedules(connection, [advance])
+            assert CronSchedule.objects.get().last_slot_at == now
+
+    def test_the_last_job_is_the_new_one_or_else_the_duplicate(self):
+        schedule = factories.CronScheduleFactory(last_job_id=7)
+        values = {"id": schedule.id, "handled_until": None, "next_run_at": factories.server_now()}
+
+        for job_id, last in [(None, 8), (9, 9)]:
+            advance_schedules(connection, [Advance(**values, job_id=job_id, holder_id=8)])
+            assert CronSchedule.objects.get().last_job_id == last
 
     def test_the_last_run_is_kept_when_nothing_was_fired(self):
         now = factories.server_now()

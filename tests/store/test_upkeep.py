@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from django.db import connection
 
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store import schedules
+from django_pgjobs.store.history import read_lifetimes
 from django_pgjobs.store.maintenance import upkeep
 from tests import factories
 from tests.factories import running_job
@@ -144,3 +145,96 @@ def test_only_a_stopping_worker_stays_listed_until_its_jobs_are_recovered():
         running_job(worker=worker)
 
     assert upkeep.delete_lost_workers(connection, lost_after=HOUR) == [crashed]
+
+
+def test_each_heartbeat_stores_what_the_worker_reports():
+    fixed = {"worker_id": "a", "hostname": "host", "pid": 7, "concurrency": 4, "release": "v1"}
+    for number, name in enumerate("ab", 1):
+        values = fixed | {"queues": [name], "channel": name, "slots": {name: {"free": 1}}}
+        values |= {"running": number, "memory_bytes": 100 * number}
+
+        assert not upkeep.record_worker(connection, **values)
+        assert JobWorker.objects.values(*values).get() == values
+
+
+def test_a_heartbeat_restores_a_drain_but_does_not_overrule_an_operator():
+    values = {"worker_id": "a", "hostname": "a", "pid": 1, "queues": ["a"], "concurrency": 1}
+    assert upkeep.record_worker(connection, **values, running=0, is_draining=True)
+
+    JobWorker.objects.update(is_draining=False)
+
+    assert not upkeep.record_worker(connection, **values, running=0, is_draining=True)
+
+
+def test_the_end_of_a_pause_clears_its_details_and_is_audited():
+    factories.PausedQueueFactory(paused_until=PAST, paused_by="anna", pause_reason="Deploy")
+
+    assert upkeep.end_pauses(connection) == ["default"]
+
+    details = select("paused_at, paused_until, paused_by, pause_reason", "queue_config")
+    assert details == [(None, None, "", "")]
+    assert select("act, subject", "admin_audit_log") == [("resume queue", "default")]
+
+
+def test_a_shutdown_keeps_the_meta_of_a_job_except_for_its_prepaid_limits():
+    worker = factories.JobWorkerFactory(is_stopping=True).worker_id
+    meta = {"tags": ["a"], "outages": {"database": 2}, "prepaid": ["limit bank"]}
+    running_job(worker=worker, lease_expired_by=HOUR, meta=meta)
+
+    calls.reap(connection)
+
+    assert ActiveJob.objects.get().meta == {
+        "tags": ["a"],
+        "outages": {"database": 2, "shutdown": 1},
+    }
+
+
+@pytest.mark.parametrize(("latest", "losses"), [(PAST, 1), (FUTURE, 0)])
+def test_only_a_step_of_this_attempt_excuses_a_further_shutdown(latest, losses):
+    worker = factories.JobWorkerFactory(is_stopping=True).worker_id
+    job = running_job(worker=worker, lease_expired_by=HOUR, meta={"outages": {"shutdown": 1000}})
+    rows.insert("job_cursors", job_id=job.id, fence_token=1, saved_at=PAST)
+    rows.add_step(job.id, finished_at=PAST)
+    rows.add_step(job.id, "b", position=2, finished_at=latest)
+
+    calls.reap(connection)
+
+    assert ActiveJob.objects.get().losses == losses
+
+
+def test_failures_and_the_losses_of_other_workers_do_not_excuse_a_loss():
+    factories.JobAttemptFactory(job_id=OTHER, worker_id="other", outcome="lost")
+    running_job(attempt=2, lease_expired_by=HOUR)
+
+    calls.reap(connection)
+
+    assert ActiveJob.objects.get().attempt == 2
+
+
+@pytest.mark.parametrize(
+    "fields", [{"attempt": 2}, {"attempt": 0, "claims": 5, "losses": 4, "max_attempts": 1}]
+)
+def test_a_job_that_is_lost_repeatedly_backs_off(fields):
+    running_job(attempt=2, lease_expired_by=HOUR)
+    ActiveJob.objects.update(**fields)
+
+    calls.reap(connection, has_shards=True, now=FUTURE, backoff_base=HOUR, backoff_cap=9 * HOUR)
+
+    assert FUTURE < ActiveJob.objects.get().scheduled_at <= FUTURE + HOUR
+
+
+def test_a_later_run_of_the_reaper_does_not_make_old_findings_look_fresh():
+    for time in (PAST, FUTURE):
+        upkeep.record_reaper_run(connection, at=time)
+
+    assert upkeep.read_reaper_run(connection) == FUTURE
+    assert select("read_at", "database_state") == [PAST]
+
+
+def test_the_period_to_search_spans_all_jobs_even_after_the_clock_was_set_back():
+    first = factories.completed_job(created_at=PAST + HOUR, completed_at=PAST)
+    last = factories.dead_job(completed_at=PAST + 2 * HOUR)
+
+    period = read_lifetimes(connection, [first.id, last.id])
+
+    assert (period["since"], period["until"]) == (PAST, last.completed_at)
