@@ -25,6 +25,7 @@ from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from tests import factories
 from tests.invariants import check_invariants
+from tests.store import rows
 from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant, complete, end
 from tests.worker.turns import Turns, registry_of
 
@@ -345,6 +346,13 @@ def test_many_blocked_jobs_are_unblocked_in_batches(connection, opened):
     assert statuses() == [("pending", 0, 0)] * 5
 
 
+def test_an_open_breaker_does_not_hold_the_jobs_of_others(connection, opened):
+    jobs = [rows.blocked_job(f"breaker {name}") for name in ("api", "bank", "post")]
+
+    assert keep(connection).notes == {"released": 2}
+    assert rows.pending_ids() == rows.ids(jobs[::2])
+
+
 def test_jobs_of_a_deleted_breaker_are_unblocked(connection, opened):
     factories.pending_job()
     begin(connection)
@@ -463,7 +471,7 @@ def test_a_locked_breaker_opens_in_a_later_run(connect, connection, breaker):
     tell(connection, failures=4)
     with connection.transaction():
         connection.execute("SELECT FROM breakers FOR UPDATE")
-        keep(connect(options="-c lock_timeout=10ms"))
+        assert keep(connect(options="-c lock_timeout=10ms")).notes is None
     assert Breaker.objects.get().state == "closed"
 
     keep(connection)

@@ -82,6 +82,7 @@ def test_remaining_rows_are_moved_in_batches_before_the_old_epoch_is_dropped(
 
     first = keep.run_once(connection, batch_size=3)
     assert (len(first.touched), first.is_full, live(connection)) == (4, True, (1, 2))
+    assert first.max_sleep == 0
     keep.run_once(connection, batch_size=3)
 
     assert live(connection) == running(connection) == (2, 2)
@@ -203,3 +204,28 @@ def test_a_transaction_that_has_written_pins_the_horizon_while_others_write(conn
     keep.run_once(connection, batch_size=100)
 
     assert live(connection) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("create", "sequence", "count"),
+    [(factories.pending_job, "jobs_epoch", 2), (factories.running_job, "jobs_running_epoch", 1)],
+)
+def test_rows_below_the_lowest_epoch_are_moved_in_batches(connection, create, sequence, count):
+    keep, jobs = keeper(), [create().id for _ in range(count)]
+    connection.execute(f"SELECT setval('{sequence}', 3), setval('{sequence}_low', 3)")
+
+    reports = [keep.run_once(connection, batch_size=1) for _ in range(count + 1)]
+
+    assert [report.is_full for report in reports] == [True] * count + [False]
+    assert sorted(one for report in reports for one in report.touched) == jobs
+
+
+def test_each_late_commit_is_found_while_others_are_still_open(connect, connection):
+    keep, producers = keeper(), [connect(autocommit=False) for _ in range(2)]
+    jobs = [producer.execute(ENQUEUE).fetchone()[0] for producer in producers]
+    connection.execute("SELECT setval('jobs_epoch', 2)")
+    keep.run_once(connection, batch_size=100)
+
+    for producer, job_id in zip(producers, jobs, strict=True):
+        producer.commit()
+        assert keep.run_once(connection, batch_size=100).touched == [job_id]

@@ -104,17 +104,20 @@ def test_a_parent_that_was_locked_is_marked_later(connect, watch, worker):
     assert pending() == [child.id]
 
 
-def test_a_raised_limit_reaches_all_its_keys(connection, watch, monkeypatch):
+@pytest.mark.parametrize("keys", [1, 5])
+def test_a_raised_limit_reaches_all_its_keys(connection, watch, monkeypatch, keys):
     monkeypatch.setattr(gate_changes, "GATES_AT_MOST", 2)
-    worker = Turns(connection, registry_of(limits=[Limit("bank", at_a_time=1, per_tenant=True)]))
+    worker = Turns(
+        connection, registry_of(limits=[Limit("bank", at_a_time=1, per_tenant=keys > 1)])
+    )
     enqueue_many(noop.using(tenant=1 + number % 5).prepare() for number in range(10))
-    assert len(worker.begin()) == 5
+    assert len(worker.begin()) == keys
     watch()
 
     models.Limit.objects.update(at_a_time_override=2)
     watch()
 
-    assert len(pending()) == 5
+    assert len(pending()) == keys
 
 
 @pytest.mark.slow

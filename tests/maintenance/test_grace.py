@@ -5,13 +5,16 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from django.db import connections
 
+from django_pgjobs.maintenance import reaper as module
 from django_pgjobs.maintenance.maintainer import Maintainer
-from django_pgjobs.models import JobAttempt
+from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.maintenance.upkeep import record_reaper_run
 from tests import factories
 from tests.maintenance.test_reaper import EXPIRED, LEASE, make_reaper
+from tests.store.rows import FUTURE
 
 HOUR = timedelta(hours=1)
 
@@ -85,3 +88,73 @@ def test_a_single_run_recovers_only_the_jobs_whose_lease_is_not_renewed(connecti
 
     assert Maintainer(session, [make_reaper(timedelta(seconds=3))]).run_once(renew) == {}
     assert [attempt.job_id for attempt in JobAttempt.objects.all()] == [lost.id]
+
+
+class TestServerClock:
+    @pytest.fixture
+    def run_at(self, db, monkeypatch):
+        """Return a function that runs one reaper, with the server's clock after ``FUTURE``."""
+        reaper, site = make_reaper(), connections["default"]
+
+        def run_at(elapsed=0 * HOUR, *, uptime=HOUR, jump=0 * HOUR):
+            now = FUTURE + elapsed + jump
+            monkeypatch.setattr(module, "monotonic", elapsed.total_seconds)
+            times = {"clock_timestamp": now, "pg_postmaster_start_time": now - uptime}
+            with site.cursor() as cursor:
+                cursor.execute("SET LOCAL search_path = public, pg_catalog")
+                for name, time in times.items():
+                    cursor.execute(
+                        f"CREATE OR REPLACE FUNCTION public.{name}() RETURNS timestamptz "
+                        f"RETURN '{time}'::timestamptz"
+                    )
+            return reaper.run_once(site, batch_size=10)
+
+        return run_at
+
+    @pytest.mark.parametrize(
+        ("gap", "uptime", "lease_expires"),
+        [
+            (EXPIRED, LEASE, FUTURE + LEASE),
+            (EXPIRED, -EXPIRED, None),
+            (LEASE / 2, LEASE + EXPIRED, None),
+            (LEASE / 2 + EXPIRED, HOUR, FUTURE + LEASE / 2),
+        ],
+        ids=["restart", "clock set back", "short gap", "long gap"],
+    )
+    def test_the_first_grace_depends_on_the_cause(self, run_at, gap, uptime, lease_expires):
+        record_reaper_run(connections["default"], at=FUTURE - gap)
+        factories.running_job()
+
+        run_at(uptime=uptime)
+
+        assert ActiveJob.objects.get().lease_expires == lease_expires
+
+    def test_a_jump_between_two_runs_grants_a_whole_lease(self, run_at):
+        run_at()
+        factories.running_job()
+
+        run_at(jump=HOUR)
+
+        assert ActiveJob.objects.get().lease_expires == FUTURE + HOUR + LEASE
+
+    def test_a_job_is_recovered_when_its_grace_is_over(self, run_at):
+        job = factories.running_job()
+        assert run_at(uptime=EXPIRED).is_waiting
+        assert run_at(LEASE).is_waiting
+
+        report = run_at(LEASE + EXPIRED)
+
+        assert (report.touched, report.is_waiting) == ([job.id], False)
+
+    def test_the_wait_ends_when_all_leases_are_renewed(self, run_at):
+        factories.running_job()
+        assert run_at().is_waiting
+
+        ActiveJob.objects.update(lease_expires=FUTURE + LEASE)
+
+        assert not run_at(EXPIRED).is_waiting
+
+    def test_a_single_run_does_not_wait_for_a_lease_that_outlasted_a_restart(self, run_at):
+        factories.running_job(lease_expires=FUTURE - EXPIRED)
+
+        assert not run_at(uptime=2 * EXPIRED).is_waiting

@@ -162,6 +162,7 @@ def test_an_idle_worker_is_woken_until_it_takes_the_job(ticks):
 def test_a_locked_table_does_not_hide_other_work(ticks, connection):
     ticks.fall_asleep("stager")
     job = factories.scheduled_job(due_in=timedelta(0))
+    ticks.session.connection.execute("SET lock_timeout = '50ms'")
     with connection.transaction():
         connection.execute("LOCK bulk_acts")
         ticks.run(1)

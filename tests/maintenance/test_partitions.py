@@ -14,10 +14,14 @@ from django_pgjobs.maintenance.partitions import (
     past_retention,
 )
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.maintenance.partitions import Partition, create_partition, list_partitions
+from django_pgjobs.store.maintenance.partitions import (
+    Partition,
+    create_partition,
+    list_partitions,
+)
 from tests import factories
 from tests.fix_database import wait_until_blocked
-from tests.store import calls
+from tests.store import calls, rows
 
 NOON = datetime(2026, 3, 10, 12, tzinfo=UTC)
 DAY = timedelta(days=1)
@@ -291,5 +295,46 @@ def test_no_partition_is_created_that_would_break_logical_replication(connection
         connection.execute("CREATE PUBLICATION warehouse FOR TABLE jobs_completed")
 
         assert not partitioner(days_ahead=0).run_once(connection, batch_size=10).touched
+        forced = Partitioner(days_ahead=0, retention=None, ddl=True)
+        assert forced.run_once(connection, batch_size=10).touched
 
     assert "warehouse" in caplog.text
+
+
+def test_a_partition_includes_its_start_and_excludes_its_end():
+    tomorrow = partition_of(date(2026, 3, 11))
+    unbounded = [Partition("a", None, tomorrow.starts_at), Partition("z", tomorrow.ends_at, None)]
+
+    assert missing_days(unbounded, NOON, 2) == [date(2026, 3, 11)]
+    assert past_retention(unbounded, tomorrow.ends_at, DAY) == unbounded[:1]
+
+
+def test_an_expired_day_goes_with_the_attempts_and_records_of_its_jobs(connection):
+    old, kept = factories.dead_job(completed_at=rows.PAST + DAY / 2), factories.dead_job(attempt=1)
+    rows.insert("job_batches", created_at=rows.PAST)
+    for job in (old, kept):
+        rows.add_step(job.id)
+        rows.add_dependency(job.id, rows.OTHER)
+
+    for _ in range(2):
+        partitioner(days_ahead=0, retention=DAY).run_once(connection, batch_size=10)
+
+    assert CompletedJob.objects.get() == kept
+    assert rows.select("id", "job_batches") == []
+    for table in ("job_attempts", "pgjobs_steps", "job_dependencies"):
+        assert rows.select("job_id", table) == [kept.id]
+
+
+def test_each_queue_and_job_name_has_its_own_retention(connection):
+    at = factories.server_now() - 2 * DAY
+    jobs = [
+        factories.completed_job(completed_at=at, **{column: name})
+        for column in ("queue_name", "job_name")
+        for name in (f"{column}-a", f"{column}-b")
+    ]
+    pruner = HistoryPruner(
+        of_queues={"queue_name-a": 3 * DAY, "queue_name-b": DAY}, of_jobs={"job_name-a": DAY}
+    )
+
+    assert pruner.run_once(connection, batch_size=10).touched == rows.ids(jobs[1:3])
+    assert rows.select("id", "jobs_completed") == [jobs[0].id, jobs[3].id]

@@ -178,6 +178,7 @@ def test_with_a_floor_staging_costs_no_more_than_at_first(connection, forgotten)
     assert last < 3 * first
 
 
+@pytest.mark.slow
 def test_without_a_floor_staging_gets_slower(connection, forgotten):
     first, last = stage_all(connection, None)
 

@@ -7,11 +7,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from django_pgjobs import signals
+from django_pgjobs.conf.releases import release_or_checksum
 from django_pgjobs.maintenance.reaper import Reaper, _has_gap
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.maintenance.upkeep import record_reaper_run
 from django_pgjobs.store.monitoring.statistics import read_history, read_statistics
 from tests import factories
+from tests.store.rows import select
 
 LEASE = timedelta(minutes=5)
 EXPIRED = timedelta(seconds=1)
@@ -149,6 +151,7 @@ NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)
         (10.0, 10.0, False),
         (10.2, 10.0, False),
         (15.0, 15.0, False),
+        (160.0, 160.0, False),  # the interval and half a lease
         (200.0, 200.0, True),  # the reaper was away
         (600.0, 10.0, True),  # the server's clock was set forwards
         (-600.0, 10.0, True),  # and backwards
@@ -180,8 +183,9 @@ def test_a_job_is_not_blamed_for_a_worker_that_served_other_shards(connection, r
     assert (job.status, job.attempt) == (JobStatus.FAILED, 0)
 
 
-def test_a_recovered_job_follows_the_backoff_base(connection, reaper):
-    reaper.backoff_base = timedelta(0)
+@pytest.mark.parametrize("option", ["backoff_base", "backoff_cap"])
+def test_a_recovered_job_follows_the_backoff_settings(connection, reaper, option):
+    setattr(reaper, option, timedelta(0))
     job = factories.running_job(attempt=2, lease_expired_by=EXPIRED)
 
     reaper.run_once(connection, batch_size=10)
@@ -196,3 +200,22 @@ def test_a_run_from_before_the_clock_was_set_back_rules_out_no_outage(connect, c
     record_reaper_run(connection, at=factories.server_now() + 9 * LEASE)
 
     assert reaper.run_once(connect(), batch_size=10).notes == {"grace": 1}
+
+
+def test_lost_attempts_are_charted_by_queue_and_release(connection, reaper):
+    for queue, attempts in [("a", 3), ("a", 3), ("b", 1)]:
+        factories.running_job(queue_name=queue, max_attempts=attempts, lease_expired_by=EXPIRED)
+
+    reaper.run_once(connection, batch_size=10)
+
+    assert select("queue_name, failed, dead", "queue_minutes") == [("a", 2, 0), ("b", 0, 1)]
+    assert select("release", "pgjobs_job_periods") == [release_or_checksum()]
+
+
+def test_a_lock_on_the_record_of_its_runs_does_not_stop_the_reaper(connect, connection, reaper):
+    job, other = factories.running_job(lease_expired_by=EXPIRED), connect()
+    connection.execute("SET lock_timeout = '20ms'")
+
+    with other.transaction():
+        other.execute("SELECT FROM database_state FOR UPDATE")
+        assert reaper.run_once(connection, batch_size=10).touched == [job.id]

@@ -9,6 +9,7 @@ import pytest
 from django_pgjobs.maintenance.bloat import reindexer as module
 from django_pgjobs.maintenance.bloat.reindexer import Reindexer
 from django_pgjobs.store.connections.sessions import Session
+from django_pgjobs.store.maintenance.indexes import UnfitIndex
 from tests.worker.claims import fill
 
 
@@ -62,11 +63,13 @@ def test_bloated_indexes_are_rebuilt_one_at_a_time_largest_first(reindexer, conn
         FROM pg_index WHERE indrelid = 'jobs_active'::regclass
     """
     sizes = dict(connection.execute(query).fetchall())
+    used = reindexer.session.connection
 
     first = rebuilt(reindexer, connection)
     second = rebuilt(reindexer, connection)
 
     assert len(first) == len(second) == 1
+    assert used.closed
     assert first != second
     assert sizes[first[0]] == max(sizes.values())
     assert size_of(connection, first[0]) <= 16_384
@@ -114,3 +117,11 @@ def test_no_rebuild_starts_during_a_long_transaction(reindexer, connection, conn
         assert rebuilt(reindexer, connection) == ()
 
     assert rebuilt(reindexer, connection)
+
+
+def test_only_an_invalid_copy_counts_as_a_leftover():
+    copies = ["a_ccnew", "a_ccold", "a_ccnew12", '"A_ccold1"']
+    names = [*copies, "a", "a_ccnew_b"]
+
+    assert [name for name in names if UnfitIndex(name, False, 1).is_leftover] == copies
+    assert not UnfitIndex("a_ccnew", True, 1).is_leftover

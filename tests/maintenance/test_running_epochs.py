@@ -30,13 +30,12 @@ def test_the_lowest_waits_for_a_claim_that_has_read_it(connect, connection, forg
     job = factories.pending_job()
     with worker.transaction():
         calls.claim_jobs(worker)
-        claims(connection, 20)
         for _ in range(2):
+            claims(connection, 20)
             keep.run_once(connection, batch_size=100)
         assert running(connection) == (1, 2)
 
     assert keep.run_once(connection, batch_size=100).touched == [job.id]
-    keep.run_once(connection, batch_size=100)
 
     assert running(connection) == (2, 2)
 

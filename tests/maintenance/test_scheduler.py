@@ -238,12 +238,22 @@ class TestCatchUp:
         assert slots() == ["15 12:00"]
         assert "missed" not in ActiveJob.objects.get().meta
 
-    def test_catch_up_fires_each(self, at):
-        hourly(catch_up="catch_up")
+    def test_skip_prefers_a_tick_that_is_on_time(self, at):
+        hourly()
+
+        at(3 * HOUR)
+
+        assert slots() == ["15 03:00"]
+
+    def test_catch_up_fires_each(self, at, caplog):
+        hourly(catch_up="catch_up", catch_up_limit=12)
 
         at(self.AWAY)
 
         assert slots() == [f"15 {hour:02}:00" for hour in range(1, 13)]
+        last = CronSchedule.objects.values_list("last_slot_at", "last_job_id").get()
+        assert last == (MIDNIGHT + 12 * HOUR, ActiveJob.objects.latest("id").id)
+        assert "catch_up_limit" not in caplog.text
         assert at(self.AWAY).touched == []
 
     def test_catch_up_is_bounded(self, at, caplog):
@@ -257,7 +267,7 @@ class TestCatchUp:
         assert schedule.next_run_at == MIDNIGHT + 13 * HOUR
 
     def test_very_many_ticks_are_fired_in_several_transactions(self, at, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.maintenance.cron.scheduler.MAX_FIRINGS", 20)
+        monkeypatch.setattr("django_pgjobs.maintenance.cron.scheduler.MAX_FIRINGS", 24)
         for _ in range(5):
             hourly(catch_up="catch_up")
 
@@ -293,11 +303,11 @@ class TestCatchUp:
         assert (missed["count"], missed["is_all"]) == (2, False)
 
     def test_a_tick_that_is_on_time_replaces_the_missed_ones(self, at):
-        hourly(catch_up="collapse")
+        hourly(catch_up="collapse", catch_up_limit=2)
 
-        at(3 * HOUR + 10 * SECOND)
+        at(4 * HOUR + 10 * SECOND)
 
-        assert slots() == ["15 03:00"]
+        assert slots() == ["15 04:00"]
         assert ActiveJob.objects.get().meta["missed"]["count"] == 2
 
     @pytest.mark.parametrize("catch_up", ["skip", "catch_up", "collapse"])
@@ -412,6 +422,15 @@ class TestOverlap:
         report = at(2 * HOUR + MINUTE, batch_size=2)
 
         assert (len(report.touched), report.is_full) == (1, False)
+
+    def test_only_its_own_unexpired_job_holds_back_a_schedule(self, at):
+        for name, hours in [("expired", 1), ("held", 2), ("also held", 2)]:
+            job = factories.pending_job(expires_at=MIDNIGHT + hours * HOUR)
+            hourly(name=name, overlap="skip", last_job_id=job.id)
+
+        (job_id,) = at(HOUR).touched
+
+        assert ActiveJob.objects.get(pk=job_id).meta["schedule"] == "expired"
 
     def test_a_job_that_backs_off_is_unfinished(self, at):
         schedule = hourly(overlap="skip")
@@ -580,6 +599,23 @@ class TestUniqueJobs:
         schedule.refresh_from_db()
         assert (skipped.job_id, schedule.last_run_at) == (holder.pk, None)
 
+    def test_a_duplicate_is_found_among_other_schedules(self, at):
+        hourly(catch_up="catch_up", next_run_at=MIDNIGHT)
+        schedule = hourly(job_name="tests.known", tenant_id=7)
+        holder = factories.pending_job(job_name="tests.known", idempotency_key="*", tenant_id=7)
+
+        assert len(at(2 * HOUR).touched) == 2
+
+        schedule.refresh_from_db()
+        assert schedule.last_job_id == holder.id
+
+    def test_two_schedules_with_one_key_enqueue_one_job(self, connection, at):
+        for _ in range(2):
+            hourly(job_name="tests.known")
+
+        assert len(at(HOUR).touched) == 1
+        assert sorted(records(connection)) == [("01:00", "skipped"), ("01:00", "slot")]
+
     def test_a_tick_is_not_queued_behind_a_duplicate(self, connection, at):
         hourly(job_name="tests.known", overlap="queue_one")
         factories.pending_job(job_name="tests.known", idempotency_key="*")
@@ -611,6 +647,7 @@ class TestUniqueJobs:
             scheduler.run_once(maintenance, batch_size=10, now=MIDNIGHT + HOUR)
 
             assert list(names.all()) == ["tests.noop"]
+            assert not scheduler.run_once(maintenance, batch_size=1, now=MIDNIGHT + HOUR).is_full
         scheduler.run_once(maintenance, batch_size=10, now=MIDNIGHT + HOUR)
         assert sorted(names.all()) == ["tests.known", "tests.noop"]
         assert sorted(records(other)) == [("01:00", record), ("01:00", "slot")]

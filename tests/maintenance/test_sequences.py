@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from django.db import connections
 
+from django_pgjobs.maintenance.sequences import SequenceKeeper
 from django_pgjobs.store.maintenance.restores import advance_sequence, advance_sequences
 from django_pgjobs.store.shards.ids import FIRST_ID, advance_fence, number_shard
 from tests import factories
@@ -41,7 +42,7 @@ def test_a_sequence_is_never_set_back(shard):
 def test_ids_of_a_shard_keep_its_number(shard):
     factories.completed_job(id=FIRST_ID + 12_345)
 
-    assert advance_sequences(connections["default"]) == ["jobs_id"]
+    assert SequenceKeeper().run_once(connections["default"], batch_size=1).touched == ["jobs_id"]
 
     job_id = next_value("jobs_id")
     assert (job_id > FIRST_ID + 12_345, job_id % 100) == (True, 3)

@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 
-from django_pgjobs import JobContext
+import pytest
+from django.db import connection as site
+
+from django_pgjobs import JobContext, signals
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.definitions.schedules.slots import Defaults
+from django_pgjobs.maintenance import quotas, statistics
 from django_pgjobs.maintenance.children import ChildSweeper
-from django_pgjobs.maintenance.cron.scheduler import SlotPruner
+from django_pgjobs.maintenance.cron.scheduler import Scheduler, SlotPruner
 from django_pgjobs.maintenance.presence import PresenceKeeper
 from django_pgjobs.maintenance.stager import Expirer, Stager
-from django_pgjobs.maintenance.unblocking.gates import GatePruner
+from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
+from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
+from django_pgjobs.maintenance.unblocking.gates import GateKeeper, GatePruner
 from django_pgjobs.maintenance.unblocking.pauses import PauseKeeper
-from django_pgjobs.maintenance.unblocking.steps import Resumer
+from django_pgjobs.maintenance.unblocking.steps import Resumer, WaitSweeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from django_pgjobs.outbox import publish
 from django_pgjobs.schema.gate_names import PAUSE
@@ -118,8 +127,9 @@ def test_workers_that_are_unresponsive_for_two_leases_are_removed(connection):
 
 
 def test_more_than_one_batch_of_a_replaced_workflows_children_is_cancelled(
-    connection, declare, settings
+    connection, declare, settings, monkeypatch
 ):
+    monkeypatch.setattr("django_pgjobs.maintenance.children._CHECKS_AT_ONCE", 1)
     settings.PGJOBS = {"FULL_REPLACE": True}
 
     @declare(unique_by=[])
@@ -184,3 +194,92 @@ def test_a_full_batch_of_old_schedule_runs_asks_for_another(connection):
     pruner = SlotPruner(retention=rows.HOUR)
 
     assert [pruner.run_once(connection, batch_size=1).is_full for _ in range(2)] == [True, False]
+
+
+def add_dependent(**fields):
+    parent = factories.completed_job()
+    rows.add_dependency(rows.blocked_job(f"job {parent.id}", **fields).id, parent.id)
+    rows.insert("pgjobs_gate_changes", gate=f"job {parent.id}")
+
+
+def add_workflow(**fields):
+    job = factories.waiting_job(JobStatus.RETRYABLE, due_in=rows.HOUR, claims=1, **fields)
+    rows.add_step(job.id, kind="job", awaited_id=factories.completed_job().id, is_watched=True)
+
+
+@pytest.mark.parametrize(
+    ("service", "add"),
+    [
+        (Stager, partial(factories.scheduled_job, due_in=PAST)),
+        (PauseKeeper, partial(rows.blocked_job, f"{PAUSE}tests.noop")),
+        (BreakerKeeper, partial(rows.blocked_job, "breaker bank")),
+        (GateKeeper, add_dependent),
+        (GateWatcher, add_dependent),
+        (WaitSweeper, add_workflow),
+        (
+            partial(Scheduler, registry=Registry(), defaults=Defaults(queue="a", max_attempts=3)),
+            partial(factories.CronScheduleFactory, active_since=rows.PAST),
+        ),
+    ],
+)
+def test_a_worker_is_woken_for_each_job_unless_listen_is_off(connection, listen, service, add):
+    listen("a1", "a2", queue="a")
+    notified = listen("b", queue="b")
+    add(queue_name="a")
+    service(listen=False).run_once(connection, batch_size=10)
+    assert notified() == []
+
+    for queue in "aab":
+        add(queue_name=queue)
+    service(listen=True).run_once(connection, batch_size=10)
+
+    assert sorted(notified()) == ["channel_a1", "channel_a2", "channel_b"]
+
+
+def test_expired_jobs_and_retries_are_announced_together(db, on_signal, settings):
+    settings.PGJOBS = {"RETRY_AFTER_EXPIRY": False}
+    heard = []
+    on_signal(signals.jobs_cancelled, lambda job_ids, reason, **_: heard.append((job_ids, reason)))
+    on_signal(signals.jobs_cancelled, lambda **_: 1 / 0)
+    job = factories.pending_job(expires_at=rows.PAST)
+    retry = factories.failed_job(
+        expires_at=rows.PAST, started_at=rows.PAST, meta={"expiring_claim": 1}
+    )
+
+    for _ in range(2):
+        Expirer().run_once(site, batch_size=10)
+
+    assert heard == [([job.id, retry.id], "expired")]
+
+
+def test_the_pauses_of_queues_and_job_names_end_in_one_step(db):
+    factories.PausedQueueFactory(paused_until=rows.PAST)
+    rows.insert("pgjobs_job_pauses", job_name="a", job_names=["a"], paused_until=rows.PAST)
+    for _ in range(2):
+        rows.blocked_job(f"{PAUSE}a")
+
+    report = PauseKeeper().run_once(site, batch_size=10)
+
+    assert (report.touched, report.notes) == (["default", "a"], {"unblocked": 2})
+
+
+def test_a_queue_that_is_too_long_to_count_is_sampled_as_unknown(db, monkeypatch):
+    monkeypatch.setattr(statistics, "_MAX_PENDING", 2)
+    for queue in "abb":
+        factories.pending_job(queue_name=queue)
+
+    statistics.PendingSampler(unresponsive_after=rows.HOUR).run_once(site, batch_size=10)
+
+    assert rows.select("queue_name, pending", "queue_minutes") == [("a", 1), ("b", None)]
+
+
+@pytest.mark.parametrize(("duration", "pause"), [(1, 10), (9, 30)])
+def test_a_slow_count_of_backlogs_postpones_the_next(
+    db, monkeypatch, django_assert_num_queries, duration, pause
+):
+    counter = quotas.BacklogCounter()
+
+    for second, queries in [(100, 1), (99 + pause, 0), (100 + pause, 1)]:
+        monkeypatch.setattr(quotas, "monotonic", [second + duration, second].pop)
+        with django_assert_num_queries(queries):
+            counter.run_once(site, batch_size=10)

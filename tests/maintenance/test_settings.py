@@ -30,6 +30,8 @@ def services_of(**settings):
         ("backoff_base", timedelta(seconds=7), "reaper", "backoff_base"),
         ("backoff_cap", DAY, "reaper", "backoff_cap"),
         ("lease_duration", DAY, "presence", "lease"),
+        ("lease_duration", DAY, "reaper", "lease"),
+        ("reaper_interval", timedelta(seconds=7), "reaper", "interval"),
         ("queue_retention", {"mail": DAY}, "history pruner", "of_queues"),
         ("job_retention", {"pay": DAY}, "history pruner", "of_jobs"),
     ],
@@ -75,3 +77,19 @@ def test_only_quotas_and_index_rebuilds_are_optional():
         "statistics",
         "waits",
     }
+
+
+@pytest.mark.parametrize("listen", [True, False])
+def test_without_listen_no_service_notifies_or_keeps_session_state(listen):
+    services = services_of(listen=listen)
+
+    assert {getattr(service, "listen", listen) for service in services.values()} == {listen}
+    assert ("reindexer" in services) is listen
+
+
+def test_a_service_runs_before_those_that_depend_on_it():
+    position = list(services_of()).index
+
+    assert position("sequences") == 0
+    assert max(position("reaper"), position("pauses")) < position("stager")
+    assert position("schedule watch") < position("scheduler")
