@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from datetime import datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 from asgiref.sync import async_to_sync
@@ -122,6 +123,51 @@ CHANGES = {
 }
 
 
+#: The permissions that each of them needs, and its action in the audit log.
+RULES = {
+    "cancel": ("cancel_job", "cancel jobs"),
+    "force_stop": ("cancel_job", "force stop job"),
+    "redrive": ("redrive_job", "redrive jobs"),
+    "redrive_from_step": ("redrive_job", "redrive from step"),
+    "send_message": ("message_job", "send message"),
+    "reschedule": ("reschedule_job", "reschedule jobs"),
+    "prioritize": ("reschedule_job", "change priority"),
+    "clone": ("clone_job", "clone job"),
+    "purge": ("purge_job", "purge jobs"),
+    "erase": ("erase_job", "erase jobs"),
+    "cancel_matching": ("cancel_job", "cancel jobs"),
+    "redrive_matching": ("redrive_job", "redrive jobs"),
+    "start_bulk_action": ("cancel_job", "cancel jobs"),
+    "stop_bulk_action": ("cancel_job", "stop to cancel jobs"),
+    "pause": ("pause_queue", "pause queue"),
+    "resume": ("pause_queue", "resume queue"),
+    "enqueue": ("enqueue_job", "enqueue job"),
+    "pause_job": ("pause_queue", "pause job"),
+    "resume_job": ("pause_queue", "resume job"),
+    "move": ("move_job", "move jobs"),
+    "move_matching": ("move_job", "move jobs"),
+    "set_target": ("change_queueconfig", "set target"),
+    "change_limit": ("change_limit", "change limit"),
+    "open_breaker": ("manage_breaker", "open breaker"),
+    "close_breaker": ("manage_breaker", "close breaker"),
+    "probe_breaker": ("manage_breaker", "probe breaker"),
+    "put_schedule": ("change_cronschedule", "run_schedule", "write schedule"),
+    "run_schedule": ("run_schedule", "run schedule"),
+    "pause_schedule": ("pause_schedule", "pause schedule"),
+    "resume_schedule": ("pause_schedule", "resume schedule"),
+    "drain_worker": ("manage_worker", "drain worker"),
+    "resume_worker": ("manage_worker", "resume worker"),
+    "recover_jobs": ("manage_worker", "run jobs of silent worker"),
+    "mute_error": ("mute_error", "mute error"),
+    "unmute_error": ("mute_error", "unmute error"),
+}
+
+
+def user_with(*codenames):
+    permissions = {f"django_pgjobs.{codename}" for codename in codenames}
+    return SimpleNamespace(has_perm=permissions.__contains__, get_username=lambda: "ada")
+
+
 @pytest.fixture
 def paying(declare):
     return declare(name="pay", limits=Limit("bank", concurrency=2, per_minute=60))(pay)
@@ -156,15 +202,26 @@ def test_an_operation_works_without_a_user_and_records_its_reason(paying, name):
 
 @pytest.mark.parametrize("name", CHANGES)
 def test_an_operation_is_recorded_under_its_user(paying, name):
-    assert new_entries(name, user=User.objects.create_superuser("ada")) == {("ada", True)}
+    *permissions, action = RULES[name]
+
+    assert new_entries(name, user=user_with(*permissions)) == {("ada", True)}
+    assert AuditEntry.objects.latest("pk").act == action
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_reason_that_cannot_be_stored_is_rejected(paying, name):
+    args, kwargs = CHANGES[name]()
+
+    with pytest.raises(OperationError, match="reason"):
+        getattr(operations, name)(*args, **kwargs, reason="\0")
 
 
 @pytest.mark.parametrize("name", CHANGES)
 def test_a_user_needs_the_permission(paying, name):
     with pytest.raises(PermissionRequired):
-        new_entries(name, user=User.objects.create_user("bob"))
+        new_entries(name, user=user_with())
 
-    assert not AuditEntry.objects.filter(actor="bob").exists()
+    assert not AuditEntry.objects.filter(actor="ada").exists()
 
 
 @pytest.mark.parametrize(
@@ -195,6 +252,12 @@ def test_an_invalid_id_is_rejected_and_the_transaction_stays_usable(jobs):
         operations.cancel(jobs)
 
     assert ActiveJob.objects.count() == 1
+
+
+def test_a_text_can_list_several_ids():
+    ids = [factories.pending_job(id=one).id for one in (4711, 4712)]
+
+    assert operations.cancel("#4711, #4712").cancelled == ids
 
 
 def test_the_wrong_kind_of_filter_is_rejected():
@@ -260,6 +323,7 @@ def test_changing_one_number_of_a_limit_keeps_the_other(paying):
         ("\0", {"concurrency": 1}, "x00"),
         ("bank", {}, "per_period"),
         ("bank", {"concurrency": -1}, "-1"),
+        ("bank", {"concurrency": True}, "True"),
         ("bank", {"per_period": "3"}, "per_period"),
         ("bank", {"concurrency": 2**31}, "2147483648"),
     ],
@@ -321,11 +385,25 @@ def bulk_cancel(pace):
     [
         (lambda: bulk_cancel(5), "5"),
         (lambda: bulk_cancel(Pace(tolerance=10)), "tolerance=10"),
+        (lambda: bulk_cancel(Pace(tolerance=-1)), "tolerance=-1"),
+        (lambda: bulk_cancel(Pace(trial=2**31)), "trial=2147483648"),
+        (lambda: bulk_cancel(Pace(trial=0.5)), "trial=0.5"),
         (lambda: bulk_cancel(Pace(rate=0)), "rate=0"),
         (lambda: bulk_cancel(Pace(trial=-1)), "trial=-1"),
         (lambda: bulk_cancel(Pace(rate="5")), "rate='5'"),
         (lambda: operations.set_target("email", True), "True"),
         (lambda: operations.pause("email", until=HOUR), "until"),
+        (lambda: operations.pause("email", until=datetime(2100, 1, 1)), "aware"),
+        (lambda: operations.set_target("e mail", HOUR), "'e mail'"),
+        (lambda: operations.redrive_from_step(1, ""), "name"),
+        (
+            lambda: operations.start_bulk_action("purge", UnfinishedFilter(all=True), queue="a"),
+            "queue .*move",
+        ),
+        (
+            lambda: operations.start_bulk_action("purge", UnfinishedFilter(all=True), job="a"),
+            "job .*move",
+        ),
         (lambda: operations.cancel(1, user="root"), "'root'"),
     ],
 )

@@ -5,12 +5,13 @@ from __future__ import annotations
 import importlib
 import inspect
 import pkgutil
+import socket
 from datetime import timedelta
 
 import psycopg
 import pytest
 from django.contrib.auth.models import User
-from django.db import transaction
+from django.db import connections, transaction
 from django.urls import reverse
 
 from django_pgjobs import administration
@@ -38,13 +39,14 @@ from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store.administer import Cause
 from tests import factories
 from tests.app.jobs import noop
+from tests.store.rows import FUTURE
 
 ANY = UnfinishedFilter(all=True)
 DEAD = UnsuccessfulFilter(all=True)
 
 
 @pytest.fixture
-def anna(tables):
+def anna(db):
     return User.objects.create_superuser("anna")
 
 
@@ -199,12 +201,20 @@ def test_every_function_that_changes_something_is_covered():
 
 @pytest.mark.parametrize("name", ACTS)
 def test_every_operation_is_logged_in_its_own_transaction(anna, name):
-    with transaction.atomic():
+    database, blocks = connections["default"], []
+
+    def note_transaction(execute, sql, *arguments):
+        if sql.startswith('INSERT INTO "admin_audit_log"'):
+            blocks.append(database.atomic_blocks[-1])
+        return execute(sql, *arguments)
+
+    with (outer := transaction.atomic()), database.execute_wrapper(note_transaction):
         ACTS[name](anna)
         written = entries()
         transaction.set_rollback(True)
 
     assert "anna" in {actor for actor, *_ in written}
+    assert blocks[-1] is not outer
     assert entries() == []
 
 
@@ -220,6 +230,58 @@ def test_an_entry_says_who_did_what_to_which_jobs_and_why(anna):
     ]
     first = AuditEntry.objects.earliest("id")
     assert (first.details, first.tenants) == ({"ids": [job.id]}, [7])
+
+
+def test_an_entry_has_the_tenants_of_all_its_jobs(db):
+    operations.cancel(None, [factories.pending_job(tenant_id=one).id for one in (8, 0, 8)])
+
+    assert AuditEntry.objects.get().tenants == [0, 8]
+    assert record(None, "cancel jobs", tenants=[]).tenants == []
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["force_stop", "redrive_from_step", "send_message", "clone", "enqueue_job", "run_schedule"],
+)
+def test_an_entry_about_one_job_has_its_id_and_tenant(db, name):
+    ACTS[name](None)
+
+    entry, job_id = (
+        AuditEntry.objects.latest("pk"),
+        factories.query_value("SELECT currval('jobs_id')"),
+    )
+    assert (entry.details["ids"], entry.tenants) == ([job_id], [0])
+
+
+def test_an_entry_has_the_new_values(db):
+    time = "2100-01-01T00:00:00+00:00"
+
+    operations.pause(None, "email", until=FUTURE)
+    operations.pause_job(None, noop, until=FUTURE)
+    targets.set_target(None, "email", 60)
+    limits.override_limit(None, factories.LimitFactory().pk, "", concurrency=0, resume=True)
+    rescheduling.reschedule(None, ids := [factories.pending_job().pk], at=FUTURE)
+    moves.move(None, ids, job="tests.echo")
+
+    assert [(row.subject, row.details) for row in AuditEntry.objects.order_by("pk")] == [
+        ("email", {"until": time}),
+        (noop.name, {"until": time}),
+        ("email", {"target": "0:01:00"}),
+        ("bank", {"at_a_time_override": "0", "resume": "True"}),
+        ("", {"ids": ids, "at": time}),
+        ("", {"ids": ids, "job": "tests.echo"}),
+    ]
+
+
+def test_a_duplicate_message_is_not_logged(db):
+    job = factories.pending_job()
+
+    sent = [steps.send_message(None, job.pk, "decision", key="k") for _ in range(2)]
+
+    assert (sent, entries()) == (
+        [True, False],
+        [("the system", "send message", "decision", 1, "")],
+    )
 
 
 def test_a_purge_by_filter_records_its_reason(db):
@@ -256,6 +318,7 @@ def test_an_origin_applies_only_inside_its_block(db):
         with audit_origin("inner"):
             assert record(None, "pause queue").origin == "inner"
         assert record(None, "pause queue").origin == "outer"
+    assert record(None, "pause queue").origin == socket.gethostname()
 
 
 def test_a_configuration_change_in_the_admin_is_logged(anna, client):
@@ -273,6 +336,9 @@ def test_an_operation_that_changes_nothing_is_not_logged(anna):
     operations.redrive(anna, [1])
     operations.purge(anna, [1])
     operations.resume(anna, "email")
+    moves.move(anna, [1], queue="email")
+    mutes.unmute(anna, "ab12")
+    erasure.erase(anna, erasure.Person(tag="nobody"))
 
     assert entries() == []
 

@@ -29,3 +29,12 @@ def test_a_breaker_can_be_closed_during_its_probe():
 
     assert breakers.get() == ("closed", "the system")
     assert AuditEntry.objects.latest("pk").act == "close breaker"
+
+
+def test_a_breaker_that_has_tripped_can_be_kept_open():
+    factories.BreakerFactory(state="open", retry_at=factories.server_now())
+
+    operations.open_breaker("bank", reason="Outage")
+
+    breaker = Breaker.objects.get(name="bank")
+    assert (breaker.retry_at, breaker.reason) == (None, "Opened by the system: Outage")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
@@ -12,11 +12,12 @@ from django_pgjobs.administration import filters, operations
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.operations import Cancellation, Redrive
 from django_pgjobs.administration.operations.moves import iter_moves
-from django_pgjobs.administration.operations.selection import throttled
+from django_pgjobs.administration.operations.selection import retry_locked, throttled
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.administer import AffectedJob
 from tests import factories
 from tests.producer.test_waking import add_worker
 from tests.store.calls import claim_jobs, end
@@ -56,14 +57,15 @@ def ids(jobs):
         ({"tenant": 3}, {"tenant_id": 3}, {"tenant_id": 0}),
         ({"tenant": 0}, {"tenant_id": 0}, {"tenant_id": 3}),
         ({"fingerprint": "f"}, {"fingerprint": "f"}, {"fingerprint": None}),
+        ({"batch": 1}, {"batch_id": 1}, {"batch_id": 2}),
         ({"status": "cancelled", "all": True}, {"status": "cancelled"}, {}),
         ({"all": True}, {}, {"status": "cancelled"}),
     ],
     ids=str,
 )
 def test_only_matching_jobs_are_redriven(small_parts, wanted, fields, others):
-    wanted_jobs = [factories.dead_job(**fields) for _ in range(5)]
-    other_jobs = [factories.dead_job(**others) for _ in range(5)]
+    wanted_jobs = [factories.dead_job(attempt=1, **fields) for _ in range(5)]
+    other_jobs = [factories.dead_job(attempt=1, **others) for _ in range(5)]
     factories.completed_job(**{**fields, "status": JobStatus.COMPLETED})
 
     done = redrive(**wanted)
@@ -178,6 +180,7 @@ def test_counting_changes_nothing(small_parts):
     factories.dead_job(job_name="b")
 
     assert operations.count_matching(None, UnsuccessfulFilter(job="a")) == 7
+    assert operations.count_matching(UnsuccessfulFilter(job="b")) == 1
     assert CompletedJob.objects.count() == 8
 
 
@@ -242,6 +245,19 @@ def test_matching_operations_run_without_being_iterated(small_parts):
     assert ids(ActiveJob.objects.order_by("id")) == ids(dead)
 
 
+def test_a_result_yields_itself_once():
+    done = Cancellation([1], [2], [3])
+
+    assert Cancellation.sum(done) == next(done) == done
+    assert next(done, None) is None
+
+
+def test_locked_jobs_are_tried_again_without_the_others():
+    answers = retry_locked([1, 2, 3], lambda missing: [AffectedJob(missing[0], 0)])
+
+    assert list(answers) == [1, 2, 3]
+
+
 # Errors
 
 
@@ -252,6 +268,8 @@ def test_matching_operations_run_without_being_iterated(small_parts):
         (operations.redrive_matching, UnsuccessfulFilter()),
         (operations.iter_cancellations, UnfinishedFilter()),
         (operations.iter_redrives, UnsuccessfulFilter()),
+        (operations.iter_purges, UnsuccessfulFilter()),
+        (partial(iter_moves, queue="other"), UnfinishedFilter()),
     ],
 )
 def test_the_permission_is_checked_before_iteration(act, wanted):
@@ -298,6 +316,24 @@ def test_a_filter_without_a_condition_is_rejected(settings, action, wanted):
 
     with pytest.raises(OperationError, match="all=True"):
         action(None, wanted)
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [UnfinishedFilter(tenant=0), UnfinishedFilter(status="pending"), filters.ChosenJobs((1,))],
+)
+def test_one_condition_is_enough(settings, wanted):
+    settings.PGJOBS = {"REQUIRE_SELECTION": True}
+
+    assert list(operations.iter_purges(None, wanted)) == []
+
+
+def test_a_filter_takes_naive_times_without_time_zone_support(settings):
+    settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
+
+    assert UnfinishedFilter(since=datetime(2026, 1, 1, 9)).since == datetime(
+        2026, 1, 1, tzinfo=UTC
+    )
 
 
 # Throttling

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import timedelta
 
 import pytest
@@ -9,14 +10,16 @@ from django.contrib.auth import get_user_model
 from django.db import connections
 from psycopg.errors import ReadOnlySqlTransaction
 
-from django_pgjobs.administration import bulk, filters, operations
-from django_pgjobs.administration.bulk import Pace, pace
+from django_pgjobs.administration import bulk, filters
+from django_pgjobs.administration.access.system_actors import SystemActor
+from django_pgjobs.administration.bulk import Pace, pace, requests, work
 from django_pgjobs.administration.bulk.pace import Batch, next_batch
 from django_pgjobs.administration.filters import ChosenJobs, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.bulk_actions import BulkActor
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.administer import list_bulk_actions
 from django_pgjobs.store.redrives import Ends, count_redrive_outcomes
 from tests import factories
 from tests.store.calls import claim_jobs, complete, end
@@ -152,6 +155,11 @@ def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
         (Pace(rate=0.5), Ends(), 0, 1, Batch(0, credit=SECOND)),
         (Pace(rate=0.5), Ends(), 0, 3600, Batch(1)),
         (Pace(rate=5_000), Ends(), 0, 1, Batch(1_000)),
+        (Pace(rate=0.25), Ends(), 0, 3600, Batch(1)),
+        (Pace(rate=10), Ends(), 0, 0.5, Batch(5)),
+        (Pace(), Ends(failed=10, dead=10, unfinished=1), 11, 9, Batch(1_000)),
+        (Pace(trial=5), Ends(completed=4, failed=1, unfinished=1), 5, 9, Batch(0)),
+        (Pace(tolerance=0), Ends(failed=10), 99, 9, Batch(0, stopped={"failed": 10, "of": 10})),
         (Pace(trial=5), Ends(unfinished=4), 4, 9, Batch(0)),
         (Pace(trial=5), Ends(completed=5, dead=1), 6, 9, Batch(1_000)),
         (Pace(trial=5), Ends(), 0, 0, Batch(5)),
@@ -238,10 +246,12 @@ def test_the_failures_of_all_batches_count_toward_the_tolerance(db, monkeypatch)
     assert work_through(act).stopped == {"failed": 10, "of": 10}
 
 
-def test_a_cancelled_trial_job_counts_as_dead(db):
+def test_a_cancelled_or_purged_trial_job_counts_as_dead(db):
     job = factories.cancelled_job()
 
-    assert count_redrive_outcomes(connections["default"], [job.pk], since=PAST).dead == 1
+    assert count_redrive_outcomes(connections["default"], [job.pk, 2**62], since=PAST) == Ends(
+        failed=1, dead=2
+    )
 
 
 def test_a_cancellation_does_not_count_its_own_jobs_as_failures(db):
@@ -285,6 +295,62 @@ def test_stopping_a_bulk_action_leaves_the_others_running(db):
     assert BulkAct.objects.get(ended_at=None) == other
 
 
+def test_the_parts_of_one_request_stop_together(db):
+    first, _, *others = (
+        bulk.ask(None, "cancel", UnfinishedFilter(), total=1, request_id=one).pk for one in "aabc"
+    )
+
+    bulk.stop(None, first)
+
+    assert list_bulk_actions(connections["default"]) == others
+
+
+def test_a_request_and_its_batches_are_logged_under_the_operator(db):
+    factories.pending_job(queue_name="mail")
+    wanted, anna = UnfinishedFilter(queue="mail"), SystemActor(name="anna")
+
+    work_through(bulk.ask(anna, "move", wanted, options={"queue": "b"}, total=1))
+
+    request, batch = AuditEntry.objects.order_by("pk")
+    assert (request.subject, request.details["options"]) == ("queue:mail", {"queue": "b"})
+    assert batch.actor == "anna"
+
+
+@pytest.mark.parametrize(
+    "wanted", [ChosenJobs((1, 2)), UnsuccessfulFilter(since=PAST + SECOND / 3, until=FUTURE)]
+)
+def test_a_filter_is_stored_exactly(wanted):
+    assert requests.from_json(json.loads(json.dumps(requests.to_json(wanted)))) == wanted
+
+
+def test_jobs_that_do_not_match_use_up_none_of_the_rate(db, small_batches):
+    factories.pending_jobs(3)
+    factories.pending_job(queue_name="mail")
+    act = bulk.ask(
+        None, "cancel", UnfinishedFilter(queue="mail"), total=1, pace=Pace(rate=1 / 3600)
+    )
+    BulkAct.objects.update(stepped_at=PAST)
+
+    assert work_through(act).done == 1
+
+
+def test_only_the_latest_redriven_jobs_are_watched(db, monkeypatch):
+    monkeypatch.setattr(work, "BATCH", 1)
+    _, latest = (factories.dead_job(attempt=1).pk for _ in range(2))
+    factories.dead_job(attempt=1, payload={"$erased": True})
+
+    assert work_through(redrive()).watched == [latest]
+
+
+def test_a_bulk_action_that_another_process_works_on_is_skipped(connection):
+    factories.pending_job()
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), total=1)
+
+    with connection.transaction():
+        connection.execute("SELECT FROM bulk_acts FOR UPDATE")
+        assert bulk.work_on(act.pk) == 0
+
+
 def test_maintenance_processes_a_bulk_action(tables, connection):
     jobs = [factories.dead_job().pk for _ in range(3)]
     redrive()
@@ -300,11 +366,10 @@ def test_maintenance_processes_a_bulk_action(tables, connection):
 def test_a_request_needs_the_permission_of_its_action():
     user = get_user_model().objects.create_user("ada")
 
-    for name, kind in bulk.KINDS.items():
+    for name in bulk.KINDS:
         with pytest.raises(PermissionRequired) as refused:
             bulk.ask(user, name, UnfinishedFilter(), total=1)
-        assert refused.value.permission == kind.permission
-    assert operations.PURGE_JOB in {kind.permission for kind in bulk.KINDS.values()}
+        assert refused.value.permission == f"django_pgjobs.{name}_job"
 
 
 def test_a_read_only_connection_is_replaced_after_a_failover(connection):

@@ -5,14 +5,17 @@ from __future__ import annotations
 from decimal import Decimal
 
 import pytest
+from django.utils import translation
 
 from django_pgjobs.administration.operations.cloning import clone
+from django_pgjobs.administration.operations.enqueueing import enqueue_job
 from django_pgjobs.administration.operations.erasure import erase
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.operations import Person
 from django_pgjobs.outbox import publish
+from tests import factories
 from tests.app.jobs import echo, noop, pay
 
 pytestmark = pytest.mark.django_db
@@ -100,3 +103,23 @@ def test_a_job_is_not_cloned_without_its_encryption_key(settings):
 
     with pytest.raises(OperationError, match="key"):
         clone(None, job.id)
+
+
+def test_old_arguments_are_upcast(declare):
+    @declare(payload_version=2, upcast=lambda old, version: {"number": old["n"]})
+    def count(number: int) -> None: ...
+
+    job = factories.cancelled_job(job_name=count.name, payload={"n": 3})
+
+    assert row_of(clone(None, job.id)).payload == {"number": 3}
+
+
+def test_a_job_does_not_get_the_language_of_the_operator(settings):
+    settings.PGJOBS = {"KEEP_LANGUAGE": True}
+    job = factories.cancelled_job(meta={"language": "fr"})
+
+    with translation.override("de"):
+        copy, new = row_of(clone(None, job.id)), row_of(enqueue_job(None, noop, {}))
+
+    assert copy.meta["language"] == "fr"
+    assert "language" not in (new.meta or {})

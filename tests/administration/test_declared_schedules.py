@@ -8,7 +8,11 @@ import pytest
 from django.core.management import call_command
 from django.db.migrations.recorder import MigrationRecorder
 
-from django_pgjobs.administration.cron.declared_schedules import compare, synchronize
+from django_pgjobs.administration.cron.declared_schedules import (
+    compare,
+    list_unsynced,
+    synchronize,
+)
 from django_pgjobs.apps import _after_migrate
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
@@ -109,11 +113,12 @@ def test_a_changed_time_fires_no_earlier_tick():
 def test_other_changes_do_not_affect_ticks():
     synchronize(code(daily={}))
     past = factories.server_now() - 9 * HOUR
-    CronSchedule.objects.update(active_since=past)
+    CronSchedule.objects.update(active_since=past, next_run_at=past + 24 * HOUR)
 
     synchronize(code(daily={"arguments": {"kind": "short"}}))
 
     assert (row().payload, row().active_since) == ({"kind": "short"}, past)
+    assert row().next_run_at <= factories.server_now()
 
 
 def test_an_operators_pause_is_kept():
@@ -147,14 +152,16 @@ def test_a_restored_schedule_does_not_fire_missed_ticks():
     synchronize(code(daily={}))
     synchronize(code())
     past = factories.server_now() - 9 * HOUR
-    CronSchedule.objects.update(active_since=past, last_slot_at=past)
+    CronSchedule.objects.update(
+        active_since=past, last_slot_at=past, queued_slot_at=past, problem="bad"
+    )
 
     changes = synchronize(code(daily={}))
 
     assert str(changes) == "restored: daily"
     assert row().removed_at is None
     assert row().active_since > past + 8 * HOUR
-    assert row().last_slot_at == past
+    assert (row().last_slot_at, row().queued_slot_at, row().problem) == (past, None, "")
 
 
 def test_schedules_created_by_users_are_untouched():
@@ -223,14 +230,41 @@ def test_oversized_arguments_are_rejected(settings):
     settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 30}
 
     with pytest.raises(InvalidSchedule, match=r"33 bytes.*MAX_PAYLOAD_BYTES.*30"):
-        synchronize(code(daily={"arguments": {"kind": "x" * 22}}))
+        synchronize(code(a_small_one={}, daily={"arguments": {"kind": "é" * 11}}))
 
     assert not CronSchedule.objects.exists()
 
 
-def test_a_comparison_writes_nothing():
-    assert str(compare(code(daily={}))) == "created: daily"
-    assert not CronSchedule.objects.exists()
+def test_a_comparison_finds_each_kind_of_difference_and_writes_nothing():
+    synchronize(code(back={}))
+    synchronize(code(edited={}, gone={}))
+    factories.CronScheduleFactory(name="taken", owner="billing")
+    before = list(CronSchedule.objects.order_by("pk").values())
+    declaring = code(back={}, edited={"priority": 1}, new={}, taken={})
+
+    changes = compare(declaring)
+
+    assert changes
+    assert (changes.created, changes.removed) == (["new"], ["gone"])
+    assert list_unsynced(declaring) == ["back", "edited", "new"]
+    assert "taken" in list_unsynced(declaring, with_taken=True)
+    assert list(CronSchedule.objects.order_by("pk").values()) == before
+
+
+def test_a_renamed_job_does_not_take_over_a_schedule_that_is_still_declared():
+    synchronize(code(yearly={}))
+    declaring = code(yearly={}, **{JOB.name: {}})
+    declaring.add(JobDefinition(name=JOB.name, function=report, former_names=["yearly"]))
+
+    assert str(synchronize(declaring)) == f"created: {JOB.name}"
+
+
+def test_a_renamed_job_does_not_give_its_old_schedule_to_one_with_another_name():
+    synchronize(code(yearly={}))
+    declaring = code(daily={})
+    declaring.add(JobDefinition(name=JOB.name, function=report, former_names=["yearly"]))
+
+    assert str(synchronize(declaring)) == "created: daily; removed: yearly"
 
 
 class TestMigrate:

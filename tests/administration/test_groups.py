@@ -26,6 +26,8 @@ def test_the_command_creates_three_groups():
     assert operators >= {*viewers, "view_payload", "pause_queue", "mute_error", "manage_worker"}
     assert not {"purge_job", "change_queueconfig", "enqueue_job", "move_job"} & operators
     assert "message_job" not in operators
+    assert not [name for name in operators if name.startswith(("add_", "delete_"))]
+    assert not Group.objects.filter(permissions__content_type__app_label="auth").exists()
     assert rights["Job administrators"] > {*operators, "purge_job", "change_queueconfig"}
 
 
@@ -40,6 +42,7 @@ def test_a_second_run_adds_missing_permissions_and_keeps_others(capsys):
     added = json.loads(capsys.readouterr().out)
     assert (added["Job viewers"], added["Job operators"]) == (1, 0)
     assert group.permissions.filter(codename="view_breaker").exists()
+    assert group.permissions.filter(codename="view_activejob").exists()
 
 
 def test_a_database_error_is_reported_with_advice(db):

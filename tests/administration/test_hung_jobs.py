@@ -96,6 +96,8 @@ def test_permissions_and_tenants_apply(connection, settings):
         with pytest.raises(PermissionRequired):
             operation(own, user=nobody)
 
+    with pytest.raises(PermissionRequired, match="view_payload"):
+        start_inspection(nobody, own.id, duration=MINUTE)
     assert start_inspection(admin, foreign.id, duration=MINUTE) is None
     assert not operations.force_stop(foreign, user=admin)
     assert operations.force_stop(own, user=admin)
@@ -228,7 +230,7 @@ def test_an_inspection_needs_a_timeout_and_no_transaction(connection):
     job = factories.running_job()
 
     for timeout in (0, "soon", None, "2 days"):
-        with pytest.raises(OperationError):
+        with pytest.raises(OperationError, match=r"timeout|duration"):
             operations.inspect_job(job, timeout=timeout)
     with transaction.atomic():
         with pytest.raises(OperationError):

@@ -23,14 +23,14 @@ from tests.app.jobs import echo, noop
 from tests.store.calls import claim_jobs
 from tests.worker.turns import Turns, registry_of
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = pytest.mark.usefixtures("db")
 
 
 def gates():
     return list(ActiveJob.objects.order_by("pk").values_list("held_by", flat=True))
 
 
-def test_a_pause_holds_earlier_and_later_jobs_of_all_queues_and_no_others():
+def test_a_pause_holds_earlier_and_later_jobs_of_all_queues_and_no_others(tables):
     noop.enqueue()
     assert operations.pause_job(noop, reason="A bug.")
     noop.using(queue="mail", tenant=7).enqueue()

@@ -9,7 +9,9 @@ from django_pgjobs import operations
 from django_pgjobs.administration.operations import force_stops
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.store.monitoring.jobs import comment_of
 from tests import factories
+from tests.store import calls
 
 
 @pytest.mark.parametrize("make", [factories.pending_job, factories.running_job])
@@ -43,3 +45,25 @@ def test_a_force_stop_names_the_session_that_has_locked_the_job(
             force_stops.force_stop(None, job.id, run_again=run_again)
 
     assert ActiveJob.objects.get().status == "running"
+
+
+def test_a_force_stop_ends_the_handlers_own_lock(connect, monkeypatch):
+    monkeypatch.setattr(force_stops, "_TRIES", 1_000)
+    monkeypatch.setattr(force_stops, "_RETRY_AFTER", 0.005)
+    job, handler = factories.running_job(), connect(autocommit=False)
+    handler.execute(f"{comment_of(job.id)} SELECT FROM jobs_active FOR UPDATE")
+
+    assert operations.force_stop(job)
+    handler.close()
+
+
+def test_a_job_that_finishes_during_a_force_stop_is_not_stopped(connection):
+    job = factories.running_job()
+
+    def finish_first(execute, sql, *arguments):
+        if "cancel_jobs" in sql:
+            calls.complete(connection, job)
+        return execute(sql, *arguments)
+
+    with django_connection.execute_wrapper(finish_first):
+        assert not operations.force_stop(job)

@@ -15,19 +15,21 @@ from django_pgjobs import Limit, enqueue_batch, get_job, operations
 from django_pgjobs.administration import bulk, moves, renaming
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.operations import redrives
+from django_pgjobs.administration.operations.forecasts import foresee_move
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, QueueConfig
 from django_pgjobs.models.steps import JobStep
-from django_pgjobs.schema.gate_names import SUPERSEDED
+from django_pgjobs.schema.gate_names import KEY, SUPERSEDED
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.acceptance.jobs import quick
 from tests.app.jobs import add, collect, echo, noop, pay, snooze
+from tests.store import rows
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = pytest.mark.usefixtures("db")
 
 
 def row(job):
@@ -48,7 +50,7 @@ def command(*arguments):
     return json.loads(out.getvalue())
 
 
-def test_waiting_jobs_get_the_queue_and_keep_everything_else():
+def test_waiting_jobs_get_the_queue_and_keep_everything_else(tables):
     waiting = [factories.pending_job(), factories.scheduled_job(), factories.failed_job()]
     others = [factories.running_job(), factories.dead_job(), factories.pending_job(queue_name="b")]
     ids = [job.pk for job in waiting]
@@ -156,7 +158,7 @@ def test_tags_and_the_order_of_keys_survive(declare):
 
 @pytest.mark.slow
 @pytest.mark.essential
-def test_groups_batches_and_dependencies_still_hold():
+def test_groups_batches_and_dependencies_still_hold(tables):
     head, tail = (echo.using(group="g").enqueue(n) for n in (1, 2))
     child = echo.using(after=tail, priority=9).enqueue(3)
     enqueue_batch([echo.using(after=child).prepare(4)], on_success=echo.prepare(5))
@@ -169,7 +171,7 @@ def test_groups_batches_and_dependencies_still_hold():
     assert get_job(head.id).status == "completed"
 
 
-def test_a_job_leaves_the_limit_of_its_old_name_and_obeys_the_new_one(declare):
+def test_a_job_leaves_the_limit_of_its_old_name_and_obeys_the_new_one(tables, declare):
     old = declare(name="old", limits=[Limit("old", concurrency=1)])(first)
     new = declare(name="new", limits=[Limit("new", concurrency=1)])(second)
     noop.enqueue()
@@ -269,6 +271,62 @@ def test_a_job_that_must_not_run_twice_gets_one_more_attempt(declare, declared, 
     operations.move([job.id for job in jobs], job=declare(max_attempts=declared)(first))
 
     assert [row(job).max_attempts for job in jobs] == expected
+    assert ["provisional_attempts" in (row(job).meta or {}) for job in jobs] == [
+        False,
+        declared == 1,
+    ]
+
+
+def test_each_tenant_has_its_own_keys_under_the_new_name():
+    jobs = [factories.pending_job(tenant_id=one, idempotency_key="k").id for one in (7, 8)]
+
+    assert operations.move(jobs, job=echo).moved == jobs
+
+
+def test_a_job_that_shares_its_key_is_not_renamed():
+    job = factories.pending_job()
+    rows.add_position(f"{KEY}0/k", job.id, 1)
+
+    assert operations.move(job, job=echo).refused == [(job.id, renaming.SHARED_KEY)]
+
+
+def test_an_upcast_does_not_reveal_an_encrypted_argument(declare, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    new = declare(payload_version=2, upcast=lambda old, version: {"value": old["iban"]})(first)
+    job = pay.enqueue(1, iban="AT61")
+    registry.remove(pay.definition)
+
+    assert operations.move(job, job=new).refused == [(job.id, renaming.UNENCRYPTED)]
+
+
+def test_only_the_move_itself_writes_large_arguments_again(settings, tmp_path):
+    backend = "django.core.files.storage.FileSystemStorage"
+    settings.STORAGES = {
+        **settings.STORAGES,
+        "jobs": {"BACKEND": backend, "OPTIONS": {"location": tmp_path}},
+    }
+    settings.PGJOBS = {
+        "PAYLOAD_STORAGE": "jobs",
+        "MAX_PAYLOAD_BYTES": 1000,
+        "ENCRYPT": True,
+        "ENCRYPTION_KEYS": [new_key()],
+    }
+    job = echo.enqueue("x" * 2000)
+
+    assert list(foresee_move([[job.id]], job=collect.name)) == []
+    assert len(list(tmp_path.rglob("*.json"))) == 1
+    assert operations.move(job, job=collect).moved == [job.id]
+
+
+def test_a_group_that_became_free_in_the_meantime_is_checked_again(tables):
+    job = factories.scheduled_job(tenant_id=7, group_key="g")
+    behind = rows.blocked_job("group 7/g", tenant_id=7, group_key="g")
+    for position, one in enumerate((job, behind), 1):
+        rows.add_position("group 7/g", one.id, position)
+
+    operations.move(job, queue="b")
+
+    assert row(behind).status == "pending"
 
 
 def test_a_job_that_already_has_the_name_is_skipped():
@@ -302,10 +360,12 @@ def test_old_arguments_are_upcast_before_the_rename(declare):
 
 def test_a_renamed_job_keeps_nothing_from_its_old_limits_and_breaker():
     job = factories.pending_job(is_probe=True, held_cost=5, meta={"prepaid": {"bank": 5}})
+    rows.add_reservation(job.id)
 
     operations.move(job, job=echo)
 
     assert (row(job).is_probe, row(job).held_cost, row(job).meta) == (False, None, {})
+    assert rows.select("job_id", "pgjobs_reservations") == []
 
 
 def test_a_default_of_one_attempt_applies_to_a_renamed_job(settings):
@@ -327,7 +387,7 @@ def test_a_move_does_not_shorten_a_snooze():
     assert row(job).scheduled_at == due
 
 
-def test_a_limit_that_opened_in_the_meantime_is_checked_again():
+def test_a_limit_that_opened_in_the_meantime_is_checked_again(tables):
     job = factories.pending_job(status="blocked", held_by="limit bank")
 
     operations.move(job, queue="b")

@@ -61,11 +61,6 @@ def test_an_action_takes_effect_with_its_permission(user, permission):
     assert AuditEntry.objects.get().actor == "ada"
 
 
-def test_resuming_needs_the_permission_to_pause(user):
-    with pytest.raises(PermissionRequired):
-        operations.resume(user, "default")
-
-
 def test_cancel_reports_a_result_for_every_id():
     waiting, running = factories.pending_job(), factories.running_job()
     finished = factories.completed_job()
@@ -126,14 +121,16 @@ def test_a_cancellation_is_signaled_only_at_the_commit(
 
     on_signal(signals.jobs_cancelled, receive)
     with django_capture_on_commit_callbacks(execute=True):
-        operations.cancel(None, [job.id])
+        operations.cancel(None, [job.id, factories.running_job().id])
         assert sent == []
 
     assert sent == [job.id]
 
 
 @pytest.mark.parametrize(
-    ("reason", "kept"), [(None, ""), ("€" * 3_334, "€" * 3_333)], ids=["none", "long"]
+    ("reason", "kept"),
+    [(None, ""), ("€" * 3_334, "€" * 3_333), (ValueError("No"), "No")],
+    ids=["none", "long", "error"],
 )
 def test_a_missing_or_long_reason_does_not_prevent_a_cancellation(reason, kept):
     operations.cancel(None, [factories.pending_job().id], reason=reason)
@@ -194,9 +191,11 @@ def test_a_pause_and_its_end_apply_to_one_queue():
 
 
 def test_a_target_is_from_a_millisecond_to_a_thousand_years():
-    queues.set_target(None, "mail", timedelta(milliseconds=1))
+    for target in (timedelta(milliseconds=1), timedelta(days=359_999), None):
+        queues.set_target(None, "mail", target)
+        assert QueueConfig.objects.get().target == target
 
-    for target in (timedelta(microseconds=999), timedelta(days=365_001)):
+    for target in (0, timedelta(microseconds=999), timedelta(days=365_001)):
         with pytest.raises(OperationError, match="target"):
             queues.set_target(None, "mail", target)
 
@@ -210,6 +209,35 @@ def test_an_override_applies_to_one_limit():
 
     assert dict(Limit.objects.values_list("pk", "at_a_time_override")) == {"bank": 5, "shop": None}
     assert rows.select("gate", "limit_uses") == ["exhausted shop"]
+
+
+def test_an_exhausted_limit_is_resumed_only_on_request_and_for_all_keys():
+    factories.LimitFactory()
+    rows.add_use("exhausted bank/7")
+
+    for resume, left in ((False, ["exhausted bank/7"]), (True, [])):
+        limits.override_limit(None, "bank", "", concurrency=5, resume=resume)
+        assert rows.select("gate", "limit_uses") == left
+
+
+def test_an_override_keeps_the_numbers_that_workers_have_declared(declare):
+    @declare(name="bank", concurrency=9)
+    def pay() -> None: ...
+
+    factories.LimitFactory(at_a_time=1)
+
+    limits.override_limit(None, "bank", "", concurrency=5)
+
+    assert Limit.objects.get().at_a_time == 1
+
+
+def test_a_failing_receiver_does_not_fail_a_cancellation(
+    django_capture_on_commit_callbacks, on_signal
+):
+    on_signal(signals.jobs_cancelled, lambda **kwargs: 1 / 0)
+
+    with django_capture_on_commit_callbacks(execute=True):
+        assert operations.cancel(None, [factories.pending_job().id]).cancelled
 
 
 def test_a_mute_remembers_its_user_and_release(user, settings):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from dataclasses import replace
 from datetime import timedelta
 from io import StringIO
@@ -23,6 +24,7 @@ from django_pgjobs.models import CompletedJob
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.operations import UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.states import SETTLE
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -166,7 +168,7 @@ def test_a_preview_of_chosen_jobs_says_why_one_is_skipped(action, reason):
 
 def test_a_preview_counts_the_hooks_that_a_cancellation_enqueues():
     hook = DeclaredHook(job_name="hooked", hook_name="hook", queue="default")
-    declare_hooks(django_connection, [hook])
+    declare_hooks(django_connection, [hook, DeclaredHook(job_name="other", hook_name=SETTLE)])
     for name in ("hooked", "other"):
         factories.pending_job(job_name=name)
 
@@ -190,7 +192,86 @@ def test_a_count_says_when_it_was_cut_off(monkeypatch, create, wanted):
     seen = previews.count_jobs(None, wanted)
 
     assert (seen.count, seen.tenants, seen.is_complete) == (2, 2, False)
-    assert not previews.Preview.sum([seen, replace(seen, is_complete=True)]).is_complete
+
+
+def test_the_previews_of_shards_add_up():
+    first = previews.Preview(
+        count=5,
+        is_complete=True,
+        tenants=2,
+        exceptions=1,
+        samples=[1],
+        skipped=Counter(a=2),
+        notes=Counter(b=1),
+    )
+    second = replace(first, is_complete=False, is_checked=False, samples=[2])
+
+    total = previews.Preview.sum([first, second])
+
+    assert (total.count, total.tenants, total.exceptions, total.affected) == (10, 4, 2, 6)
+    assert (total.samples, total.notes) == ([1, 2], {"b": 2})
+    assert (total.is_complete, total.is_checked) == (False, False)
+
+
+def test_a_preview_covers_all_pages_and_shows_the_newest_jobs(monkeypatch):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 2)
+    monkeypatch.setattr(previews, "_SAMPLES", 2)
+    monkeypatch.setattr(previews, "_SECONDS", 3600)
+    jobs = [factories.cancelled_job(payload={"$erased": True}).id for _ in range(3)]
+
+    seen = operations.preview_bulk_action(UnsuccessfulFilter(status="cancelled"))
+
+    assert (seen.samples, seen.skipped, seen.tenants) == (jobs[1:], {forecasts.ERASED: 3}, 1)
+    assert (seen.is_complete, seen.is_checked) == (True, True)
+
+
+def test_a_count_runs_out_of_time_only_after_its_first_match(monkeypatch):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 1)
+    monkeypatch.setattr(previews, "_SECONDS", -1)
+    for name in "abb":
+        factories.cancelled_job(job_name=name)
+
+    seen = previews.count_jobs(None, UnsuccessfulFilter(status="cancelled", job="b"))
+
+    assert (seen.count, seen.is_complete) == (1, False)
+
+
+def test_the_running_jobs_of_all_tenants_are_counted():
+    jobs = [factories.running_job(tenant_id=one).id for one in (7, 7, 8)]
+
+    for wanted in (
+        UnfinishedFilter(),
+        UnfinishedFilter(status="running"),
+        ChosenJobs(tuple(jobs)),
+    ):
+        seen = previews.preview(None, wanted, "move")
+        assert (seen.count, seen.exceptions, seen.tenants, seen.samples) == (3, 3, 2, jobs)
+        assert (seen.skipped, seen.is_complete) == ({forecasts.RUNNING: 3}, True)
+
+
+def test_a_forecast_of_a_cancellation_covers_all_batches():
+    declare_hooks(django_connection, [DeclaredHook(job_name=noop.name, hook_name="hook")])
+    batches = [[factories.completed_job().id, factories.pending_job().id] for _ in range(2)]
+
+    skipped, notes = map(dict, forecasts.plan_cancel(batches))
+
+    assert [list(pair) for pair in zip(skipped, notes, strict=True)] == batches
+
+
+def test_a_forecast_of_a_redrive_covers_all_batches():
+    completed = factories.completed_job()
+    same_keys = [
+        factories.cancelled_job(idempotency_key="k", **fields)
+        for fields in ({}, {"tenant_id": 7}, {"job_name": "other"})
+    ]
+    older, newer = (factories.cancelled_job(idempotency_key="twice") for _ in range(2))
+    batches = [[completed.id], rows.ids(same_keys), [newer.id, older.id]]
+
+    skipped, notes = map(dict, forecasts.plan_redrive(batches))
+
+    assert skipped == {completed.id: forecasts.NOT_FAILED, newer.id: forecasts.KEY_HELD}
+    assert notes == {}
+    assert operations.redrive(batches[-1]).conflicting == [newer.id]
 
 
 @pytest.mark.parametrize(
@@ -202,6 +283,7 @@ def test_a_count_says_when_it_was_cut_off(monkeypatch, create, wanted):
         ({"started_at": rows.PAST, "status": "dead"}, False),
         ({"error_class": "django_pgjobs.exceptions.JobTimeout", "status": "dead"}, True),
         ({"generation": 1}, False),
+        ({"claims": 1}, False),
         ({"generation": 1, "claims": 1}, True),
     ],
 )
@@ -215,12 +297,22 @@ def redrive_notes(*jobs):
     return dict(forecasts.plan_redrive([rows.ids(jobs)])[1])
 
 
+def test_a_redrive_warns_after_a_crash_a_timeout_or_an_outage():
+    ours = ("JobInterrupted", "JobTimeout", "LeaseLost", "PoisonPill", "ProcessDied")
+    errors = [f"django_pgjobs.exceptions.{name}" for name in ours]
+    errors += [f"django.db.utils.{name}Error" for name in ("Interface", "Internal", "Operational")]
+    jobs = [factories.completed_job(status="dead", error_class=error) for error in errors]
+
+    assert redrive_notes(*jobs) == dict.fromkeys(rows.ids(jobs), forecasts.INTERRUPTED)
+
+
 def test_a_redrive_warns_only_of_fallbacks_that_have_started():
     batch = rows.add_batch()
     single, member, other = (factories.cancelled_job(batch_id=one) for one in (None, batch, None))
-    rows.add_dependency(factories.completed_job().id, single.id, "failure")
+    rows.add_dependency(factories.failed_job(started_at=rows.PAST).id, single.id, "failure")
     rows.add_dependency(factories.completed_job().id, batch, "failure", is_batch=True)
     rows.add_dependency(factories.completed_job().id, other.id, "success")
+    rows.add_dependency(factories.completed_job().id, other.id, "failure", status="dead")
     rows.add_dependency(factories.pending_job().id, other.id, "failure")
 
     notes = redrive_notes(single, member, other)
@@ -244,6 +336,8 @@ def test_a_preview_says_what_becomes_of_dependents():
 
     assert redrive_notes(parent) == {child.id: forecasts.DEPENDENT}
     assert redrive_notes(manual) == {manual.id: forecasts.CANCELLED_AGAIN}
+    assert redrive_notes(parent, child, manual) == {}
+    assert dict(forecasts.foresee_redrive([[child.id]])) == {child.id: forecasts.UNMET}
     assert previews.preview(None, ChosenJobs((child.id,)), "cancel").affected == 1
 
 

@@ -13,6 +13,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop
+from tests.store.rows import PAST
 
 HOUR = timedelta(hours=1)
 
@@ -53,6 +54,18 @@ def test_without_a_time_a_job_can_start_immediately(db, make):
 @pytest.mark.parametrize("status", ["failed", "retryable"])
 def test_a_retrying_job_keeps_its_status(db, status):
     job = factories.waiting_job(status, due_in=HOUR)
+
+    reschedule(None, [job.id], delay=HOUR)
+
+    assert state(job) == (status, None)
+
+
+@pytest.mark.parametrize(
+    ("group", "attempt", "status"),
+    [("g", 0, "retryable"), ("g", 1, "failed"), (None, 1, "scheduled")],
+)
+def test_a_job_that_has_started_in_a_group_waits_like_a_retry(db, group, attempt, status):
+    job = factories.pending_job(group_key=group, started_at=PAST, attempt=attempt, claims=1)
 
     reschedule(None, [job.id], delay=HOUR)
 

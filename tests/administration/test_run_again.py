@@ -18,7 +18,7 @@ from django_pgjobs.store.finish import find_force_stopped
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
 from tests import factories
 from tests.app.jobs import noop
-from tests.store import calls
+from tests.store import calls, rows
 
 JOBS = "/admin/django_pgjobs/activejob/"
 
@@ -67,6 +67,17 @@ def test_a_preview_says_if_it_has_not_checked_every_job(db, monkeypatch, jobs, i
     caveats = dependents.describe_dependents("cancel", wanted, ActiveJob.objects.all())
 
     assert len(caveats) == is_partial
+
+
+def test_the_dependents_of_all_pages_are_counted_and_the_first_are_named(db, monkeypatch):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 1)
+    monkeypatch.setattr(dependents, "_NAMED", 1)
+    first, _ = (rows.dependent_of(factories.running_job()) for _ in range(2))
+    wanted = filters.UnfinishedFilter(status="running")
+
+    (text,) = dependents.describe_dependents("cancel", wanted, ActiveJob.objects.all())
+
+    assert text.endswith(f"too (2): #{first.pk} {noop.name}, …")
 
 
 def test_a_fallback_is_not_counted_as_cancelled(connection):

@@ -9,6 +9,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.administration.cron.schedule_warnings import find_warnings, warnings_of
+from django_pgjobs.administration.operations import redrives
 from django_pgjobs.administration.schedules import (
     pause_schedule,
     put_schedule,
@@ -128,12 +129,21 @@ class TestRun:
         (record,) = list_runs(connection, [schedule.pk], limit=5)
         assert (record.kind, record.job_id) == ("manual", job_id)
 
+    def test_the_defaults_of_the_project_apply(self, settings):
+        settings.PGJOBS = {"DEFAULT_QUEUE": "main", "DEFAULT_MAX_ATTEMPTS": 9}
+
+        run_schedule(None, old_schedule().pk)
+
+        assert ActiveJob.objects.values_list("queue_name", "max_attempts").get() == ("main", 9)
+
     def test_running_twice_enqueues_two_jobs(self):
         schedule = old_schedule()
 
         assert run_schedule(None, schedule.pk) != run_schedule(None, schedule.pk)
 
-    def test_it_does_not_wait_for_an_uncommitted_duplicate(self, tables, connect, declare):
+    def test_it_does_not_wait_for_an_uncommitted_duplicate(self, connect, declare, monkeypatch):
+        monkeypatch.setattr(redrives, "_LOCK_TIMEOUT", "50ms")
+
         @declare(unique_by=())
         def close_month() -> None: ...
 
@@ -179,6 +189,7 @@ class TestPut:
         row = put_schedule(None, send.name, name="s", cron="@daily", arguments={"address": "a"})
 
         assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, queue)
+        assert (row.priority, row.max_attempts) == ((None, None) if is_declared else (5, 7))
         with pytest.raises(UnknownJob):
             put_schedule(None, "tests.sendd", name="s", cron="@daily")
 
@@ -200,6 +211,20 @@ class TestPut:
 
         assert (row.cron_expression, row.next_run_at) == ("0 7 * * *", None)
         assert row.active_since > past + 8 * HOUR
+
+    def test_the_time_zone_defaults_to_that_of_the_project(self, settings):
+        settings.TIME_ZONE = "Asia/Tokyo"
+
+        assert self.put().timezone == "Asia/Tokyo"
+
+    @pytest.mark.parametrize(
+        "value", [{"password": "hunter2"}, "x" * 100], ids=["secret", "large"]
+    )
+    def test_the_rules_for_arguments_apply(self, settings, value):
+        settings.PGJOBS = {"SECRETS": "refuse", "MAX_PAYLOAD_BYTES": 100}
+
+        with pytest.raises(InvalidSchedule):
+            put_schedule(None, "tests.echo", name="s", cron="@daily", arguments={"value": value})
 
     def test_a_pause_is_kept(self):
         self.put()
@@ -229,6 +254,7 @@ class TestPut:
 
         assert CronSchedule.objects.get(pk=other.pk).cron_expression == other.cron_expression
         assert AuditEntry.objects.count() == 2
+        assert AuditEntry.objects.latest("pk").details == {"changed": ["cron_expression"]}
 
     def test_the_schedules_own_options_are_stored(self):
         row = self.put(queue="night", priority=3, max_attempts=2)
@@ -240,7 +266,8 @@ class TestWarnings:
     """Schedules that are valid, but probably a mistake."""
 
     @pytest.mark.parametrize(
-        ("fields", "count"), [({}, 2), ({"owner": "billing"}, 1), ({"removed_at": PAST}, 0)]
+        ("fields", "count"),
+        [({}, 2), ({"owner": "project"}, 2), ({"owner": "billing"}, 1), ({"removed_at": PAST}, 0)],
     )
     def test_an_unknown_job_and_an_uneven_step_are_reported(self, fields, count):
         schedule = CronSchedule(job_name="gone", cron_expression="*/45 * * * *", **fields)
@@ -253,3 +280,9 @@ class TestWarnings:
         factories.CronScheduleFactory(job_name="gone", name="daily")
 
         assert [subject for subject, _ in find_warnings("default")] == ["Schedule 'daily'"]
+
+    def test_schedules_with_the_same_mistake_share_a_warning(self):
+        for name in "ab":
+            factories.CronScheduleFactory(name=name, cron_expression="*/45 * * * *")
+
+        assert [subject for subject, _ in find_warnings("default")] == ["Schedule 'a' and 1 more"]

@@ -9,6 +9,7 @@ from django.contrib.auth.models import User
 
 from django_pgjobs import JobContext
 from django_pgjobs.administration import bulk, operations
+from django_pgjobs.administration.access.actors import may
 from django_pgjobs.administration.access.system_actors import SystemActor
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import schedules, steps
@@ -21,7 +22,7 @@ from django_pgjobs.administration.operations.rescheduling import reschedule
 from django_pgjobs.administration.operations.tenant_moves import TenantMove
 from django_pgjobs.exceptions import OperationError, ScheduleNotFound
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
-from django_pgjobs.operations import UnfinishedFilter
+from django_pgjobs.operations import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
@@ -157,11 +158,46 @@ def test_a_child_is_cancelled_only_if_its_workflow_is_in_scope_too(
     assert not AuditEntry.objects.filter(actor="anna").exclude(reason="Left.").exists()
 
 
+def test_only_the_permissions_for_a_tenants_own_data_apply():
+    own = {"view_payload", "view_activejob", "view_completedjob", "view_jobattempt"}
+    own |= {"view_auditentry", "change_cronschedule", "change_quota", "change_tenantconfig"}
+    shared = {
+        "change_limit",
+        "change_queueconfig",
+        "manage_breaker",
+        "manage_worker",
+        "mute_error",
+    }
+
+    assert {name for name in own | shared if may(ANNA, f"django_pgjobs.{name}")} == own
+
+
+def test_the_tenants_of_a_user_can_be_model_instances(settings):
+    settings.PGJOBS = {"OPERATOR_TENANTS": f"{__name__}.tenants_of_user"}
+    user, tenant = User(username="anna", is_superuser=True), User(pk=OWN)
+    user.tenants = [tenant]
+
+    enqueue_job(user, noop, {}, tenant=tenant)
+
+    assert bulk.ask(user, "cancel", UnfinishedFilter(tenant=tenant), total=1).tenants == [OWN]
+
+
+def test_a_count_leaves_out_the_dead_jobs_of_other_tenants():
+    for tenant in (OWN, OTHER):
+        factories.dead_job(attempt=1, tenant_id=tenant)
+
+    for tenant, count in {None: 1, OWN: 1, OTHER: 0}.items():
+        assert operations.count_matching(ANNA, UnsuccessfulFilter(tenant=tenant)) == count
+
+
 def test_an_operator_without_tenants_can_change_nothing():
     nobody, job = SystemActor(name="bob", tenants=frozenset()), factories.running_job()
 
     assert operations.cancel(nobody, [job.id]).skipped == [job.id]
     assert not operations.force_stop(nobody, job.id)
+    assert not may(nobody, operations.PAUSE_QUEUE)
+    with pytest.raises(OperationError):
+        bulk.stop(nobody, bulk.ask(None, "cancel", UnfinishedFilter(), total=1).pk)
     with pytest.raises(OperationError):
         clone(nobody, job.id)
 

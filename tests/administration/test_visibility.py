@@ -15,8 +15,13 @@ JANE = erasure.Person(tag="jane")
 @pytest.mark.django_db
 @pytest.mark.parametrize(
     "act",
-    [reencryption.reencrypt, lambda: erasure.erase(None, JANE), lambda: erasure.preview(JANE)],
-    ids=["encrypt", "erase", "count"],
+    [
+        reencryption.reencrypt,
+        lambda: erasure.erase(None, JANE),
+        lambda: erasure.preview(JANE),
+        lambda: erasure.find_matches([JANE]),
+    ],
+    ids=["encrypt", "erase", "count", "list"],
 )
 def test_an_operation_is_rejected_if_rows_may_be_hidden(act):
     with connection.cursor() as cursor:

@@ -15,6 +15,10 @@ def move():
     operations.move(factories.pending_job(queue_name="other"), queue="default")
 
 
+def rename():
+    operations.move(blocked_job("job-pause tests.noop"), job="tests.echo")
+
+
 def reschedule():
     operations.reschedule(factories.scheduled_job())
 
@@ -29,7 +33,7 @@ def resume_job():
     operations.resume_job("tests.noop")
 
 
-@pytest.mark.parametrize("operation", [move, reschedule, run_again, resume_job])
+@pytest.mark.parametrize("operation", [move, rename, reschedule, run_again, resume_job])
 def test_an_idle_worker_is_woken(connect, operation):
     listener = connect()
     add_worker(listener, "a")

@@ -36,6 +36,14 @@ def test_drain_and_resume_are_each_logged_once(worker):
     ]
 
 
+def test_only_the_chosen_worker_is_drained(worker):
+    factories.JobWorkerFactory()
+
+    drain_worker(None, worker.pk)
+
+    assert JobWorker.objects.get(is_draining=True) == worker
+
+
 def test_worker_operations_need_their_permission_and_an_existing_worker(worker):
     user = User.objects.create_user("kim")
 
@@ -53,6 +61,7 @@ def test_only_leases_that_an_unresponsive_worker_has_not_renewed_expire():
     alive = factories.JobWorkerFactory(heartbeat_at=now - timedelta(seconds=20))
     old = factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=20))
     factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=45))
+    factories.running_job(worker="gone", lease_expires_in=timedelta(seconds=20))
     factories.running_job(worker=alive.pk, lease_expires_in=timedelta(seconds=20))
 
     assert run_jobs_of(None, alive.pk) == []

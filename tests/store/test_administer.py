@@ -108,6 +108,7 @@ class TestRedriveJobs:
         assert (back.generation, back.priority, back.payload) == (2, 3, {"order": 7})
         assert (back.tenant_id, back.queue_name) == (5, "mail")
         assert back.created_at == job.created_at
+        assert back.scheduled_at >= job.completed_at
         assert not CompletedJob.objects.exists()
         assert JobAttempt.objects.count() == 3
 
@@ -119,7 +120,13 @@ class TestRedriveJobs:
         assert len(claim_jobs(connection).jobs) == 1
 
     def test_nothing_is_left_of_its_free_retries_or_prepaid_permits(self):
-        used = {"outages": 3, "prepaid": {"bank": 1}, "expiring_claim": 3}
+        used = {
+            "outages": 3,
+            "prepaid": {"bank": 1},
+            "expiring_claim": 3,
+            "former_key": "k",
+            "expired_key": "k",
+        }
 
         redrive(connection, factories.dead_job(meta={"tags": ["vip"], **used}))
 

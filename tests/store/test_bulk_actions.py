@@ -6,7 +6,7 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.states import SETTLE
-from django_pgjobs.store import administer, hung_jobs, redrives
+from django_pgjobs.store import administer, erasure, hung_jobs, redrives
 from django_pgjobs.store.gates import hooks
 from tests import factories
 from tests.factories import cancelled_job, completed_job, dead_job, pending_job, running_job
@@ -102,3 +102,23 @@ def test_only_celery_tasks_get_the_hook_of_celery_tasks():
     hooks.declare_task_hooks(connection, ids(jobs))
 
     assert select("job_name", "job_hooks", f"hook_name = '{SETTLE}'") == ["b", "c"]
+
+
+def test_a_rename_does_not_conflict_with_the_jobs_own_key():
+    job = pending_job(idempotency_key="k")
+    renamed = administer.RenamedJob(job.id, 0, "{}", None, "k")
+
+    assert redrives.find_taken_keys(connection, [renamed], name=NAME, aliases="{}") == {}
+
+
+def test_a_page_of_files_has_the_lowest_ids_of_both_tables():
+    jobs = [
+        create(payload={"value": {"$file": [name, 1, ""]}})
+        for create, name in zip([completed_job, pending_job] * 2, "abcd", strict=True)
+    ]
+
+    first = erasure.list_payload_files(connection, after_id=0, limit=3)
+    second = erasure.list_payload_files(connection, after_id=jobs[2].id, limit=3)
+
+    assert (first.names, first.last_id) == (["a", "b", "c"], jobs[2].id)
+    assert (second.names, second.last_id) == (["d"], None)
