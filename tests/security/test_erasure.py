@@ -22,6 +22,7 @@ from django_pgjobs.administration.operations import erasure, pause, purge, redri
 from django_pgjobs.administration.privacy import erasure_search
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.attempts.sealing import RESULT, seal_bytes
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.management.interaction import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
@@ -183,6 +184,7 @@ def test_a_text_is_erased_from_bulk_actions_saved_results_and_alerts(db):
 
     for table in ("bulk_acts", "pgjobs_batch_outcomes", "pgjobs_alerts", "database_state"):
         assert CANARY not in str(rows.select(f"{table}::text", table))
+    assert rows.select("watcher_id", "pgjobs_alerts") == [""]
 
 
 def test_several_people_are_erased_across_pages_and_batches(db, monkeypatch):
@@ -194,6 +196,70 @@ def test_several_people_are_erased_across_pages_and_batches(db, monkeypatch):
     done = erase(None, Person(tag="jane"), Person(tag=str(UUID(int=7))))
 
     assert (done.jobs, done.attempts) == (2, 2)
+
+
+def test_the_arguments_and_texts_of_all_people_are_searched(db):
+    for number, name in enumerate(("jane", "john")):
+        factories.completed_job(payload={"customer": number})
+        factories.completed_job(error_message=name)
+        record(None, "pause queue", reason=name)
+
+    done = erase(
+        None,
+        Person(arguments={"customer": 0}, text="jane"),
+        Person(arguments={"customer": 1}, text="john"),
+    )
+
+    assert (done.jobs, done.entries) == (4, 2)
+    assert AuditEntry.objects.latest("pk").details == {"schedules": 0, "entries": 2}
+
+
+def test_a_job_is_found_by_any_of_its_labels(db):
+    factories.pending_job(group_key=CANARY)
+    factories.pending_job(idempotency_key=CANARY)
+    factories.pending_job(meta={"data": {"to": CANARY}})
+    factories.completed_job(log=CANARY)
+    other = rows.blocked_job(f"limit mail/{CANARY}")
+
+    assert erase(None, Person(text=CANARY)).jobs == 4
+    assert ActiveJob.objects.get() == other
+
+
+def test_the_hooks_of_hooks_are_erased(db):
+    job = factories.cancelled_job(meta={"tags": ["jane"]})
+    for _ in range(2):
+        parent, job = job, factories.cancelled_job()
+        rows.add_dependency(job.id, parent.id, "failure", status="cancelled")
+
+    assert erase(None, Person(tag="jane")).jobs == 3
+
+
+def test_an_encrypted_keyword_argument_of_a_tenants_task_is_found(db, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": True}
+    collect.using(tenant=7).enqueue(args=[], kwargs={"employee": 7})
+
+    assert erase(None, Person(arguments={"employee": 7})).jobs == 1
+
+
+def test_each_kind_of_value_without_its_key_is_reported(db, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    sealed = RESULT.seal(rows.OTHER, CANARY)
+    returned, wrote = factories.completed_job(result=sealed), factories.completed_job()
+    piece = {"tenant_id": 0, "claim": 1, "number": 1, "step": 0, "plain_length": 1}
+    piece |= dict.fromkeys(("in_step", "is_closed", "is_cut"), False)
+    rows.insert("pgjobs_output", job_id=wrote.id, text=json.dumps(sealed), **piece)
+    rows.add_outcome(rows.OTHER, rows.OTHER, result=json.dumps(sealed))
+    rows.insert(
+        "pgjobs_celery_results", key="celery-task-meta-7", is_success=True, result=seal_bytes(b"1")
+    )
+    settings.PGJOBS = {}
+
+    assert set(erase(None, Person(text=CANARY)).unreadable) == {
+        f"job {returned.id}",
+        f"job {wrote.id}",
+        "the result of a deleted job",
+        "Celery result celery-task-meta-7",
+    }
 
 
 def test_a_job_is_found_by_its_result_cursor_or_output(db, declare):
@@ -236,7 +302,7 @@ def test_a_step_result_without_its_key_is_reported(db, settings, declare):
     assert erase(None, Person(text=CANARY)).unreadable == [f"job {job.id}"]
 
 
-def test_an_erased_job_is_not_redriven(tables, capsys):
+def test_an_erased_job_is_not_redriven(db, capsys):
     erased, other = factories.dead_job(meta={"tags": ["jane"]}), factories.dead_job()
     erase(None, Person(tag="jane"))
 
@@ -271,7 +337,7 @@ def test_a_search_that_identifies_no_one_is_rejected(person):
         Person(**person)
 
 
-def test_without_a_key_the_erasure_is_reported_as_incomplete(tables, settings):
+def test_without_a_key_the_erasure_is_reported_as_incomplete(db, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
     enqueued = pay.enqueue(7, iban=CANARY)
     settings.PGJOBS = {}
@@ -284,7 +350,7 @@ def test_without_a_key_the_erasure_is_reported_as_incomplete(tables, settings):
 
 @pytest.mark.parametrize("is_encrypted", [False, True])
 @pytest.mark.parametrize("value", [4711, "4711", "0815", "1e3", UUID(int=7)], ids=repr)
-def test_an_argument_is_found_whatever_its_type(tables, settings, value, is_encrypted):
+def test_an_argument_is_found_whatever_its_type(db, settings, value, is_encrypted):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": is_encrypted}
     other = collect.enqueue(employee=47110)
     collect.enqueue(employee=value)
@@ -296,7 +362,7 @@ def test_an_argument_is_found_whatever_its_type(tables, settings, value, is_encr
     assert ActiveJob.objects.get().pk == other.id
 
 
-def test_a_keyword_argument_of_a_task_or_a_field_of_an_event_is_found(tables):
+def test_a_keyword_argument_of_a_task_or_a_field_of_an_event_is_found(db):
     factories.pending_job(payload={"args": [], "kwargs": {"employee": 7}})
     factories.pending_job(payload={"args": [], "kwargs": {"employee": "7"}})
     factories.pending_job(job_name=EVENT_JOBS[0], payload={"data": {"employee": 7}})
@@ -306,7 +372,7 @@ def test_a_keyword_argument_of_a_task_or_a_field_of_an_event_is_found(tables):
     assert ActiveJob.objects.get() == other
 
 
-def test_text_that_occurs_in_a_ciphertext_by_chance_does_not_match(tables, settings):
+def test_text_that_occurs_in_a_ciphertext_by_chance_does_not_match(db, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
     pay.enqueue(7, iban=CANARY)
     _, token = ActiveJob.objects.get().payload["iban"]["$encrypted"]
@@ -352,7 +418,7 @@ def test_a_tag_also_finds_the_jobs_that_got_the_arguments_of_failed_ones(
     assert alarm.result == "Something has failed."
 
 
-def test_the_audit_log_records_who_erased_for_which_tenant(tables):
+def test_the_audit_log_records_who_erased_for_which_tenant(db):
     factories.dead_job(tenant_id=7, meta={"tags": ["jane"]})
 
     call_command("pgjobs_erase", tag="jane")
@@ -361,7 +427,7 @@ def test_the_audit_log_records_who_erased_for_which_tenant(tables):
     assert (entry.actor, entry.tenants) == (shell_user().name, [7])
 
 
-def test_a_limited_operator_erases_data_found_only_in_an_earlier_attempt(tables):
+def test_a_limited_operator_erases_data_found_only_in_an_earlier_attempt(db):
     for tenant in (7, 8):
         factories.dead_job(tenant_id=tenant)
     JobAttempt.objects.update(traceback=CANARY)

@@ -32,7 +32,7 @@ from tests.app.jobs import collect, echo
 from tests.celery.transport import tasks as celery_tasks
 from tests.management.calls import answer
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = pytest.mark.usefixtures("db")
 
 ANN = "ann@example.com"
 PEOPLE = [
@@ -178,6 +178,7 @@ def test_the_database_finds_an_address_at_the_same_boundaries():
 
 def test_a_longer_address_is_reported_and_a_part_of_one_still_matches():
     job = echo.enqueue(f"welcome-{ANN}")
+    echo.enqueue([f"welcome-{ANN}", ANN])
 
     assert erase(Person(text=ANN)).uncertain == [f"job {job.id}"]
     assert erase(Person(text="@example.com")).jobs == 1
@@ -360,13 +361,17 @@ def test_archives_and_other_result_backends_are_named(connection, celery, monkey
     assert erase(Person(text=ANN)).unreached == []
     monkeypatch.setitem(celery.conf, "result_backend", "cache+memory://user:secret@/")
     connection.execute("CREATE TABLE job_attempts_20200101_archived ()")
+    connection.execute("CREATE TABLE jobs_completed_20200101_archived2 ()")
     try:
         answer("pgjobs_erase", text=ANN)
     finally:
-        connection.execute("DROP TABLE job_attempts_20200101_archived")
+        connection.execute(
+            "DROP TABLE job_attempts_20200101_archived, jobs_completed_20200101_archived2"
+        )
 
     warnings = capsys.readouterr().err
     assert "job_attempts_20200101_archived" in warnings
+    assert "jobs_completed_20200101_archived2" in warnings
     assert "cache+memory" in warnings
     assert "secret" not in warnings
 

@@ -6,8 +6,10 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.administration.access.system_actors import SystemActor
+from django_pgjobs.administration.bulk import ask
+from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.operations.erasure import erase, preview
-from django_pgjobs.operations import Person
+from django_pgjobs.operations import Person, pause_job
 from django_pgjobs.store import (
     erasure,
 )
@@ -35,6 +37,33 @@ def test_only_the_copies_of_an_erased_jobs_result_are_erased():
     assert select("awaited_id", "pgjobs_steps", "result = '1'") == [other.id]
 
 
+def test_a_result_of_none_is_not_marked_as_erased():
+    job = completed_job()
+    rows.add_dependency(OTHER, job.id, result="null")
+    rows.add_outcome(OTHER, job.id, result="null")
+
+    erasure.erase_jobs(connection, [job.id])
+
+    for table in ("jobs_completed", "job_dependencies", "pgjobs_batch_outcomes"):
+        assert select("result", table, "result <> 'null'") == []
+
+
+def test_the_waits_for_a_jobs_batches_lose_its_result_unless_they_timed_out():
+    job = completed_job(batch_id=rows.add_batch())
+    batches = {
+        "own": job.batch_id,
+        "joined": factories.JobBatchFactory(id=OTHER + 1, outsiders=[job.id]).id,
+        "other": factories.JobBatchFactory(id=OTHER + 2, outsiders=[OTHER]).id,
+    }
+    for name, batch in batches.items():
+        rows.add_step(OTHER, name, "batch", awaited_id=batch, result="1")
+    rows.add_step(OTHER, "late", "batch", awaited_id=job.batch_id, result="1", timed_out=True)
+
+    erasure.erase_jobs(connection, [job.id])
+
+    assert select("name", "pgjobs_steps", "result = '1'") == ["late", "other"]
+
+
 def test_only_the_records_that_mention_a_text_are_erased():
     for name in ("alice", "bob"):
         factories.PausedQueueFactory(queue_name=name[0], pause_reason=name)
@@ -42,16 +71,25 @@ def test_only_the_records_that_mention_a_text_are_erased():
         factories.BreakerFactory(name=name, keyed_by="bank")
         rows.add_key(OTHER, idempotency_key=name)
         rows.add_use(name)
+        factories.BreakerFactory(name=f"of {name[0]}", reason=name)
+        pause_job(name[0], reason=name)
+        ask(None, "cancel", UnfinishedFilter(), reason=name, total=0)
+        rows.add_dependency(OTHER, len(name), result=f'"{name}"')
+        rows.add_outcome(OTHER, len(name), result=f'"{name}"')
         rows.add_count(name)
         rows.insert("pgjobs_gate_changes", gate=name)
-    factories.BreakerFactory(reason="alice")
     rows.insert("pgjobs_alerts", watcher_id="watcher", expires_at=FUTURE, state='["bob"]')
     rows.insert("database_state", read_at=PAST, facts='{"malice": "bob"}')
 
     erasure.erase_text(connection, "alice")
 
     assert select("pause_reason", "queue_config") == select("name", "job_batches") == ["", "bob"]
-    assert select("name, reason", "breakers") == [("bank", ""), ("bob", "")]
+    assert select("name, reason", "breakers") == [("bob", ""), ("of a", ""), ("of b", "bob")]
+    assert (
+        select("pause_reason", "pgjobs_job_pauses") == select("reason", "bulk_acts") == ["", "bob"]
+    )
+    for table in ("job_dependencies", "pgjobs_batch_outcomes"):
+        assert select("result #>> '{}'", table, "NOT result ? '$unkept'") == ["bob"]
     assert select("idempotency_key", "job_keys") == select("subject", "outcome_counts") == ["bob"]
     assert select("gate", "limit_uses") == select("gate", "pgjobs_gate_changes") == ["bob"]
     assert select("watcher_id", "pgjobs_alerts") == ["watcher"]

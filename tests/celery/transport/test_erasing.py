@@ -5,7 +5,8 @@ from __future__ import annotations
 import os
 import zlib
 from collections import OrderedDict
-from datetime import timedelta
+from datetime import date, timedelta
+from decimal import Decimal
 from types import SimpleNamespace
 from uuid import uuid4
 
@@ -19,6 +20,7 @@ from kombu.utils import json
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
 from django_pgjobs.administration.operations.cancellations import cancel_because
+from django_pgjobs.administration.privacy.erased_tasks import outline_of
 from django_pgjobs.administration.privacy.erasure_search import Search
 from django_pgjobs.celery import ResultBackend
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -26,7 +28,9 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import EndReason
 from django_pgjobs.store.administer import Cause
 from django_pgjobs.testing import advance, run_jobs
+from tests import factories
 from tests.admin.conftest import url
+from tests.store import rows
 
 from . import tasks
 from .test_roles import acting_as
@@ -34,6 +38,7 @@ from .test_roles import acting_as
 pytestmark = pytest.mark.django_db
 
 EMAIL = "jane@example.com"
+FORMATS = ["pickle gzip", "json", "json bzip2", "pickle", "yaml", "packed"]
 
 
 def add_user():
@@ -125,6 +130,27 @@ def test_a_group_later_in_the_chain_does_not_wait(app, erase):
     assert [one.state for one in result.results] == ["REVOKED", "REVOKED"]
 
 
+def test_an_outline_has_the_ids_and_options_of_a_canvas_but_no_arguments(app):
+    errback = tasks.keep.si().set(queue="alarms")
+    later = chord(
+        [tasks.keep.s(EMAIL).set(task_id="member")], tasks.keep.s().set(task_id="body"), app=app
+    )
+    waiting().apply_async(
+        link_error=[errback, tasks.keep.si(to=EMAIL)], chain=[later], group_index=3
+    )
+
+    outline = outline_of(ActiveJob.objects.get())
+
+    (kept,) = outline["errbacks"]
+    assert (kept["options"]["queue"], kept["immutable"], outline["group_index"]) == (
+        "alarms",
+        True,
+        3,
+    )
+    assert all(f"'task_id': '{name}'" in str(outline) for name in ("member", "body"))
+    assert EMAIL not in str(outline)
+
+
 def test_a_pickled_task_is_revoked(app, erase, monkeypatch):
     monkeypatch.setitem(app.conf, "result_extended", False)
     result = waiting().apply_async(serializer="pickle")
@@ -155,7 +181,7 @@ def test_the_admin_role_can_erase_an_encrypted_task(settings, admin_client):
     assert result.state == "REVOKED"
 
 
-@pytest.fixture(params=["pickle gzip", "json", "json bzip2", "pickle", "yaml", "packed"])
+@pytest.fixture(params=FORMATS)
 def wire(request, app, monkeypatch):
     """Return the options for a serializer and a compression."""
     serialization.register(
@@ -179,7 +205,11 @@ def erased(**person):
 
 
 class TestFinding:
-    @pytest.mark.parametrize("encrypts", [False, True])
+    @pytest.mark.parametrize(
+        ("wire", "encrypts"),
+        [*((one, False) for one in FORMATS), ("json", True), ("pickle gzip", True)],
+        indirect=["wire"],
+    )
     def test_arguments_in_any_format(self, settings, wire, encrypts):
         settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypts, "ENCRYPTION_KEYS": [new_key()]}
         for args, kwargs in [([42, 1], {}), ([], {"x": "42"}), ([1, 42], {}), ([["Zoë Li"]], {})]:
@@ -200,10 +230,22 @@ class TestFinding:
         (tasks.keep.s() | tasks.add.si(42, 1)).delay()
         (tasks.keep.s() | tasks.add.s(x=42)).delay()
         tasks.add.starmap([(1, 2), (42, 1)]).delay()
+        tasks.add.map([1, 42]).delay()
         # This one is y.
         (tasks.keep.s() | tasks.add.s(42)).delay()
 
-        assert erased(arguments={"x": 42}) == 3
+        assert erased(arguments={"x": 42}) == 4
+
+    def test_a_pickled_date_or_decimal(self):
+        tasks.add.apply_async([date(2020, 1, 2), 0], serializer="pickle")
+        tasks.add.apply_async([0, Decimal("1.50")], serializer="pickle")
+
+        assert erased(arguments={"x": "2020-01-02", "y": "1.5"}) == 2
+
+    def test_a_text_in_a_header(self):
+        tasks.keep.apply_async(headers={"customer": "Malcolm"})
+
+        assert erased(text="Malcolm") == 1
 
     def test_pickled_objects_without_running_their_code(self, tmp_path):
         class Folder:
@@ -229,6 +271,11 @@ class TestFinding:
 
         assert f"job {job.pk}" in capsys.readouterr().err
         assert tables_with("Malcolm") == []
+
+
+def store_result(task_id, result):
+    key, data = f"celery-task-meta-{task_id}", json.dumps(result).encode()
+    rows.insert("pgjobs_celery_results", key=key, is_success=False, result=data)
 
 
 class TestResults:
@@ -259,6 +306,27 @@ class TestResults:
         assert of_tenant.find_other_results() == []
         assert erased(text="Zoë Li") == 1
         assert (backend.get_state("theirs"), backend.get_state("other")) == ("PENDING", "SUCCESS")
+
+    def test_one_is_found_by_its_id_traceback_or_keyword_argument(self):
+        results = {
+            "Malcolm": {"status": "REVOKED"},
+            "a": {"traceback": "Malcolm"},
+            "b": {"kwargs": {"to": "Malcolm"}},
+            "c": ["Malcolm"],
+        }
+        for task_id, result in results.items():
+            store_result(task_id, result)
+
+        assert erased(text="Malcolm") == 4
+        assert rows.select("key", "pgjobs_celery_results") == []
+
+    def test_that_of_a_revoked_task_is_kept_unless_it_has_arguments(self):
+        for name, value in {"args": [1], "kwargs": {"x": 1}, "queue": "mail"}.items():
+            factories.cancelled_job(meta={"celery": name, "tags": ["jane"]})
+            store_result(name, {"status": "REVOKED", name: value})
+
+        assert erased(tag="jane") == 3
+        assert rows.select("key", "pgjobs_celery_results") == ["celery-task-meta-queue"]
 
     def test_extended_ones_are_found_by_argument(self):
         result = tasks.add.delay(42, 1)

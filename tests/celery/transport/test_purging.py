@@ -11,8 +11,11 @@ from celery.exceptions import ChordError
 from django.core.management import call_command
 
 from django_pgjobs import operations
+from django_pgjobs.administration.operations.forecasts import CHORD_LOST, plan_redrive
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models.celery import CeleryChord
 from django_pgjobs.testing import run_jobs
 from tests.fix_workers import wait_until
 from tests.shards import conftest as sharding
@@ -126,6 +129,34 @@ def test_a_task_is_skipped_while_its_hook_runs(db, monkeypatch):
     run_jobs()
 
     assert [one.skipped for one in purges] == [[job]]
+
+
+def test_a_redrive_of_a_cancelled_member_warns_if_its_chord_is_gone(db):
+    chord([waiting(), waiting() | tasks.keep.s()], tasks.keep.s(), app=tasks.app).delay()
+    jobs = operations.cancel(ActiveJob.objects.all()).cancelled
+    assert dict(plan_redrive([jobs])[1]) == {}
+
+    CeleryChord.objects.update(size=None)
+
+    assert dict(plan_redrive([jobs])[1]) == dict.fromkeys(jobs, CHORD_LOST)
+
+
+def test_a_cancelled_task_cannot_be_cloned_or_enqueued_by_name(db):
+    waiting().delay()
+    (job,) = operations.cancel(ActiveJob.objects.get()).cancelled
+
+    for send, task in ((operations.clone, job), (operations.enqueue, tasks.keep.name)):
+        with pytest.raises(OperationError, match="is a Celery task"):
+            send(task)
+
+
+def test_the_hook_belongs_to_the_tenant_of_its_task(db):
+    waiting().delay()
+    ActiveJob.objects.update(tenant_id=7)
+
+    purge_all()
+
+    assert ActiveJob.objects.get().tenant_id == 7
 
 
 def test_hooks_can_be_purged_by_their_queue(db):
