@@ -11,17 +11,24 @@ import psycopg
 import pytest
 from django.core import serializers
 from django.core.management import CommandError, call_command
-from django.db import Error, IntegrityError, connections
+from django.db import Error, IntegrityError, connections, transaction
 
 from django_pgjobs import enqueue_batch, get_job, schedule
 from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations import open_breaker, pause, redrive
+from django_pgjobs.administration.operations import (
+    open_breaker,
+    pause,
+    pause_job,
+    redrive,
+    tenant_moves,
+)
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.administration.tenant_moves import TenantMove
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
 from django_pgjobs.models import (
     ActiveJob,
+    AuditEntry,
     Breaker,
     CronSchedule,
     JobAttempt,
@@ -29,8 +36,9 @@ from django_pgjobs.models import (
     Quota,
     TenantConfig,
 )
+from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.models.steps import JobCursor
-from django_pgjobs.shards import ask_each, shard_of
+from django_pgjobs.shards import ask_each, on_shard, shard_of
 from django_pgjobs.store.shards.moves import list_prepared
 from django_pgjobs.store.sql import statement
 from django_pgjobs.testing import advance, make_job, run_jobs
@@ -116,9 +124,11 @@ def test_rows_are_moved_without_jit_compilation(switch):
     assert source.connection.execute("SHOW jit").fetchone() == ("on",)
 
 
-@pytest.mark.parametrize(("stop", "model"), [(pause, QueueConfig), (open_breaker, Breaker)])
+@pytest.mark.parametrize(
+    ("stop", "model"), [(pause, QueueConfig), (pause_job, JobPause), (open_breaker, Breaker)]
+)
 def test_jobs_that_an_operator_has_stopped_stay_stopped(switch, declare, stop, model):
-    @declare(queue="bank", breaker="bank")
+    @declare(name="bank", queue="bank", breaker="bank")
     def transfer(): ...
 
     transfer.using(tenant=ABROAD).enqueue()
@@ -132,6 +142,38 @@ def test_jobs_that_an_operator_has_stopped_stay_stopped(switch, declare, stop, m
     stop(None, "bank")
     assert switch().run().unfinished == 1
     assert run_jobs() == []
+
+
+def test_a_move_leaves_the_jobs_and_schedules_of_a_pinned_queue_alone(switch):
+    make_job(its.using(queue="events"), "running")
+    for queue in ("events", "default"):
+        put_schedule(None, where, name=queue, cron="@daily", tenant=ABROAD, queue=queue)
+    with on_shard("eu"):
+        pause(None, "events")
+        pause_job(None, where)
+
+    assert switch().run() == tenant_moves.Moved(schedules=1)
+
+
+def test_the_jobs_of_all_batches_are_counted_and_logged(switch, monkeypatch):
+    monkeypatch.setattr(tenant_moves, "BATCH", 1)
+    twin = its.using(idempotency_key="k").enqueue()
+    make_job(its, "dead")
+    its.enqueue()
+    move = switch()
+    its.using(idempotency_key="k").enqueue()
+
+    assert move.run() == tenant_moves.Moved(unfinished=2, finished=1, twins=[twin.id])
+    assert list(AuditEntry.objects.order_by("pk").values_list("act", "jobs", "tenants")) == [
+        ("hold tenant", None, [ABROAD]),
+        ("move tenant", 3, [ABROAD]),
+        ("release tenant", None, [ABROAD]),
+    ]
+
+
+def test_a_move_cannot_run_inside_a_transaction(switch):
+    with transaction.atomic(using="home"), pytest.raises(OperationError, match="transaction"):
+        switch().hold()
 
 
 def test_every_column_is_moved():
@@ -401,7 +443,8 @@ def test_a_job_that_is_claimed_at_the_last_moment_is_not_moved(switch, addresses
     assert (shard_of(job.id), job.status) == ("eu", "running")
 
 
-def test_a_locked_row_prevents_the_whole_move(switch, addresses):
+def test_a_locked_row_prevents_the_whole_move(switch, addresses, monkeypatch):
+    monkeypatch.setattr(tenant_moves, "_LOCK_TIMEOUT", "50ms")
     jobs = [its.enqueue(), its.enqueue()]
 
     with psycopg.connect(addresses["eu"]) as other:

@@ -11,14 +11,22 @@ from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.cron.declared_schedules import synchronize
+from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
-from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule
 from django_pgjobs.observability.database.schema import explain_unusable
 from django_pgjobs.shards import ask_each, on_shard, shard_for, shard_of
-from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, enqueued, run_jobs
+from django_pgjobs.testing import (
+    advance,
+    assert_enqueued,
+    assert_not_enqueued,
+    enqueued,
+    make_job,
+    run_jobs,
+)
 from tests import factories
 from tests.app.jobs import noop
 from tests.fix_database import database
@@ -287,3 +295,54 @@ def test_an_operation_succeeds_if_only_one_shard_knows_its_subject():
     worker.save(using="eu")
 
     assert operations.drain_worker(worker.pk)
+    assert operations.resume_worker(worker.pk)
+
+
+def test_a_job_is_not_moved_to_a_queue_of_another_shard():
+    here, there = where.enqueue().id, abroad.enqueue().id
+
+    done = operations.move([here, there], queue="events")
+
+    assert (done.moved, list(dict(done.refused))) == ([there], [here])
+
+
+def test_a_filter_reaches_the_other_shards_while_one_is_down():
+    job, wanted = abroad.enqueue(), UnfinishedFilter(all=True)
+    where.enqueue()
+    assert operations.count_matching(wanted) == operations.preview_bulk_action(wanted).count == 2
+
+    with down("home"), pytest.raises(ShardUnavailable, match="'home'"):
+        operations.cancel_matching(wanted)
+
+    assert job.status == "cancelled"
+
+
+def test_operations_on_a_job_run_and_are_logged_on_its_shard():
+    job = operations.enqueue(where, tenant=ABROAD)
+
+    operations.prioritize(job, 5)
+    operations.reschedule(job)
+    operations.send_message(job, "decision")
+    operations.clone(job)
+    operations.purge(job)
+    operations.force_stop(make_job(abroad, "running"))
+
+    assert ask_each(AuditEntry.objects.count) == {"home": 0, "eu": 7}
+
+
+def test_operations_on_shared_settings_run_on_all_shards(declare):
+    @declare(name="bank", concurrency=1, breaker="bank")
+    def transfer(): ...
+
+    operations.set_target("bank", 60)
+    operations.change_limit("bank", concurrency=2)
+    operations.pause_job("bank")
+    operations.resume_job("bank")
+    operations.open_breaker("bank")
+    operations.probe_breaker("bank")
+    operations.close_breaker("bank")
+    operations.mute_error("3f9c0b7d1e2a4c58")
+    operations.unmute_error("3f9c0b7d1e2a4c58")
+    operations.erase(operations.Person(text="jane"))
+
+    assert ask_each(AuditEntry.objects.count) == {"home": 10, "eu": 10}
