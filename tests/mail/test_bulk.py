@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import ssl
+from contextlib import closing, suppress
 from datetime import timedelta
 
 import pytest
@@ -13,7 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils import timezone
 
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.mail import email_options, smtp
+from django_pgjobs.mail import EmailBackend, email_options, smtp
 from django_pgjobs.mail.options import read_limits
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
@@ -83,6 +84,17 @@ def test_many_messages_can_be_urgent_and_outrank_the_sites_priority(settings):
     assert [limit.name for limit in read_limits(*limits)] == ["limits", "bulk_limits"]
 
 
+def test_a_block_sets_the_tenant_attempts_and_tags_until_it_raises(settings):
+    settings.PGJOBS = {"EMAIL_QUEUE": "email", "EMAIL_OPTIONS": {"queue": "other", "delay": 3600}}
+    with suppress(KeyError), email_options(tenant=7, max_attempts=2, tags=["news"]):
+        send()
+        raise KeyError
+    send()
+
+    assert stored("tenant_id", "max_attempts", "meta__tags") == [(7, 2, ["news"]), (0, 60, None)]
+    assert set(stored("queue_name", "status")) == {("other", "scheduled")}
+
+
 def test_an_inner_delay_replaces_an_outer_time():
     with email_options(at=timezone.now() + timedelta(days=1)), email_options(delay=0):
         send()
@@ -94,11 +106,13 @@ def test_a_loop_can_be_bulk_and_yields_at_a_limit(settings):
     settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": [{"name": "smtp", "per_second": 1}]}}
     with email_options(bulk=True):
         send()
+        send()
     send()
 
     assert [
         (name.endswith("bulk_email"), one) for name, one in stored("job_name", "priority")
     ] == [
+        (True, 0),
         (True, 0),
         (False, 1),
     ]
@@ -132,12 +146,34 @@ def test_another_account_gets_its_own_connection(server, configure):
     assert (len(server.connections), server.logins) == (2, 1)
 
 
+def test_an_idle_connection_goes_to_one_job_with_the_same_account(monkeypatch):
+    def reuses(**changes):
+        session = smtp.Session(EmailBackend().create_real_backend(), [])
+        vars(session.backend).update(changes)
+        session.reuse()
+        return session.is_reused
+
+    send()
+    run_jobs()
+    ((backend, (_, timer)),) = smtp._idle.items()
+    names = ["host", "port", "username", "password", "use_tls", "use_ssl", "ssl_certfile"]
+
+    with closing(backend.connection):
+        assert [name for name in names if reuses(**{name: "other"})] == []
+        with monkeypatch.context() as forked:
+            forked.setattr(os, "getpid", lambda: 0)
+            assert not reuses()
+        assert [reuses(), reuses()] == [True, False]
+    assert (timer.daemon, timer.finished.is_set()) == (True, True)
+
+
 def test_an_idle_connection_is_closed(server, monkeypatch):
     monkeypatch.setattr(smtp, "_IDLE_TIMEOUT", 0)
     send()
     run_jobs()
 
     assert wait_until(lambda: server.quits, "the worker says QUIT") == 1
+    assert not smtp._idle
 
 
 @pytest.mark.process

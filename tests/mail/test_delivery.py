@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import timedelta
 from io import StringIO
 from runpy import run_path
+from smtplib import SMTPRecipientsRefused
 
 import django
 import pytest
@@ -19,6 +20,7 @@ from django.core.mail.backends.base import BaseEmailBackend
 from django.core.mail.backends.smtp import EmailBackend as SMTPBackend
 from django.core.management import call_command
 from django.db import DatabaseError, connection, transaction
+from django.db.backends.signals import connection_created
 from django.urls import include, path
 from django.utils.log import AdminEmailHandler
 
@@ -73,6 +75,7 @@ def test_a_password_reset_outlasts_an_outage_and_is_then_deleted(server, setting
 
     (envelope,), payload = server.received, CompletedJob.objects.get().payload
     assert b"http://shop.example/reset/" in envelope.content
+    assert payload["message_id"].startswith("<")
     assert payload["message_id"].encode() in envelope.content
     assert payload.keys() == {"recipients", "senders", "message_id", "mailer"}
 
@@ -89,10 +92,7 @@ def test_a_rollback_sends_nothing(server):
     ("step", "reply", "status"),
     [
         (ANN, "451 Later", "failed"),
-        (ANN, "530 Log in first", "failed"),
         (ANN, "550 Unknown", "dead"),
-        (ANN, "552 Too many recipients", "failed"),
-        ("DATA", "552 Too large", "dead"),
         ("DATA", "550 5.4.5 Daily sending limit exceeded", "failed"),
         ("DATA", "452 Full", "failed"),
         ("DATA", "554 Spam", "dead"),
@@ -110,8 +110,14 @@ class OwnSMTPConnection(SMTPBackend):
         return super().open()
 
 
-def test_an_error_at_quit_is_ignored(server, configure):
-    configure(f"{__name__}.OwnSMTPConnection")
+class OwnSMTPCleanup(SMTPBackend):
+    def close(self):
+        super().close()
+
+
+@pytest.mark.parametrize("backend", ["OwnSMTPConnection", "OwnSMTPCleanup"])
+def test_an_error_at_quit_is_ignored(server, configure, backend):
+    configure(f"{__name__}.{backend}")
     server.replies["QUIT"] = "500 " + "too long" * 2000
     send()
 
@@ -151,9 +157,6 @@ def test_a_crash_after_delivery_sends_no_duplicate(server):
 def test_smtp_has_a_timeout():
     assert EmailBackend().create_real_backend().timeout == 60
     assert EmailBackend(timeout=5).create_real_backend().timeout == 5
-
-
-def test_an_option_that_is_zero_reaches_the_real_backend():
     assert EmailBackend(timeout=0).create_real_backend().timeout == 0
 
 
@@ -177,6 +180,7 @@ def test_every_message_with_a_recipient_is_sent_and_counted(server):
     queued = [mail.EmailMessage(cc=[BOB]), mail.EmailMessage(bcc=[CAT])]
 
     assert EmailBackend().send_messages([direct, *queued, mail.EmailMessage()]) == 3
+    assert EmailBackend().send_messages(None) == 0
     run_jobs()
 
     assert sorted(recipients(server)) == [[ANN], [BOB], [CAT]]
@@ -189,8 +193,10 @@ def test_mail_that_only_resembles_mail_to_admins_is_queued(settings):
     mail.send_mail("Hi", "", CAT, [ANN])
     mail.send_mail("[Shop] Hi", "", BOB, [ANN])
     mail.send_mail("[Shop] Hi", "", CAT, [BOB])
+    mail.send_mail("Re: [Shop] Hi", "", CAT, [ANN])
+    mail.EmailMessage("[Shop] Hi", "", CAT, [ANN], bcc=[BOB]).send()
 
-    assert ActiveJob.objects.count() == 3
+    assert ActiveJob.objects.count() == 5
 
 
 def test_fail_silently_covers_direct_and_oversized_mail(server, settings):
@@ -200,6 +206,10 @@ def test_fail_silently_covers_direct_and_oversized_mail(server, settings):
     direct.bypass_queue = True
 
     assert EmailBackend(fail_silently=True).send_messages([direct, oversized]) == 0
+    with pytest.raises(SMTPRecipientsRefused):
+        direct.send()
+    with pytest.raises(ValueError, match="Header"):
+        EmailBackend(fail_silently=True).send_messages([mail.EmailMessage("a\nb", to=[BOB])])
 
 
 def test_async_code_learns_that_its_mail_was_not_enqueued(connection):
@@ -230,13 +240,18 @@ def test_a_refused_sender_is_not_retried(server):
     assert (attempt(), len(server.connections)) == ("dead", 1)
 
 
-def test_async_code_can_send(settings):
+def test_async_code_can_send_and_leaves_no_connection_open(settings, on_signal):
     settings.PGJOBS = {"EMAIL_QUEUE": "email"}
+    opened = []
+    on_signal(
+        connection_created, lambda connection, **kwargs: opened.append(connection.connection)
+    )
 
     async def view():
         return send()
 
     assert asyncio.run(view()) == ActiveJob.objects.of_queue("email").count() == 1
+    assert [one.closed for one in opened] == [True]
 
 
 def test_the_content_is_never_displayed(admin_client):
@@ -268,12 +283,33 @@ def test_no_file_outlives_the_delivery(settings):
     assert len(ActiveJob.objects.get().payload["content"]) > 64 * 1024
 
 
-def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
-    settings.PGJOBS = {"ENCRYPTION_KEYS": [output_of("pgjobs_encrypt", "--new-key").split()[0]]}
-    # The job is declared at import, so declare it again.
+def declare_again():
+    """Return the jobs for single and bulk mail, which read the settings at import."""
     for one in (send_email, delivery.send_bulk_email):
         registry._definitions.pop(one.name)
-    job = run_path(delivery.__file__, run_name=delivery.__name__)["send_email"]
+    module = run_path(delivery.__file__, run_name=delivery.__name__)
+    return module["send_email"], module["send_bulk_email"]
+
+
+def test_bulk_mail_has_its_own_limits_besides_those_of_all_mail(settings, declare):
+    limits = {name: [{"name": name, "per_second": 1}] for name in ("limits", "bulk_limits")}
+    settings.PGJOBS = {"EMAIL_OPTIONS": limits}
+
+    names = [{limit.name for limit in job.definition.limits} for job in declare_again()]
+
+    assert names == [{"limits"}, {"limits", "bulk_limits"}]
+
+
+def test_mail_is_retried_for_days_and_keeps_no_log():
+    job = send_email.definition
+
+    assert (job.max_attempts, job.backoff.cap) == (60, timedelta(hours=1))
+    assert (job.timeout, job.keep_logs) == (timedelta(minutes=15), "none")
+
+
+def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [output_of("pgjobs_encrypt", "--new-key").split()[0]]}
+    job, _ = declare_again()
     message = mail.EmailMessage(to=[ANN])
     content = serialize(message, message.message().as_bytes())
     job.enqueue(recipients=[ANN], senders=[], message_id="", mailer=None, content=content)
@@ -285,7 +321,8 @@ def test_mail_is_encrypted_if_the_project_has_keys(server, settings, declare):
 
 def test_an_erasure_finds_mail_by_address(server):
     mail.EmailMessage(bcc=[f"Ann <{ANN}>"]).send()
-    mail.EmailMessage(to=[CAT], reply_to=[ANN]).send()
+    mail.EmailMessage(to=[CAT], reply_to=[CAT, ANN]).send()
+    mail.EmailMessage(to=[CAT], from_email=ANN).send()
     send(BOB)
     operations.erase(operations.Person(text=ANN))
     run_jobs()

@@ -19,13 +19,18 @@ from django.utils import timezone, translation
 from django.utils.translation import gettext_lazy
 
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
-from django_pgjobs.mail import MessageRejected, send_email
+from django_pgjobs.mail import EmailBackend, MessageRejected, send_email
 from django_pgjobs.testing import enqueued, run_jobs
 
 pytestmark = pytest.mark.filterwarnings("ignore:MIMEBase attachments are deprecated")
 
 IMAGE = Random(0).randbytes(100_000)
 FIXED = {"Date": "Mon, 04 Jan 2027 09:00:00 +0000", "Message-ID": "<1@example.com>"}
+
+
+@pytest.fixture
+def tables(db):
+    """Roll back after each test, which is faster. None of them needs a commit."""
 
 
 def plain(kind=EmailMultiAlternatives, **options):
@@ -203,6 +208,7 @@ def test_the_real_backend_can_change_a_message(server, configure):
     [
         ("subject", "a\nBcc: eve@example.com", ValueError),
         ("bcc", ["a@example.com\nb@example.com"], ValueError),
+        ("from_email", "a@example.com, b@example.com", ValueError),
         ("metadata", {"user": object()}, InvalidPayload),
         ("attachments", [("a.png", IMAGE, "image/png")], PayloadTooLarge),
     ],
@@ -214,5 +220,5 @@ def test_a_bad_message_raises_in_the_caller(settings, name, value, error):
 
     with transaction.atomic():
         with pytest.raises(error):
-            message.send()
+            EmailBackend().send_messages([plain(), message])
         assert enqueued(send_email) == []

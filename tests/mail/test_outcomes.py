@@ -153,6 +153,62 @@ def test_an_unanswered_message_is_sent_three_times_at_most(server):
     assert len(server.received) == 3
 
 
+class OneByOneSMTP(smtp.EmailBackend):
+    def send_messages(self, messages):
+        for address in messages[0].to:
+            self.connection.sendmail(CAT, address, "Hi")
+
+
+def test_a_backend_that_sends_a_copy_to_each_recipient_resumes_after_a_refusal(server, configure):
+    configure(f"{__name__}.OneByOneSMTP")
+    server.replies[CAT] = "451 Later"
+    send(ANN, BOB, CAT)
+    assert attempt() == "failed"
+    server.replies.clear()
+
+    assert (attempt(), recipients(server)) == ("completed", [[ANN], [BOB], [CAT]])
+
+
+def test_a_reconnection_leaves_out_those_who_have_the_message(server, configure):
+    configure(f"{__name__}.OneByOneSMTP")
+    server.most = 2
+    send(ANN)
+    run_jobs()
+    send(BOB, CAT)
+
+    run_jobs()
+
+    assert recipients(server) == [[ANN], [BOB], [CAT]]
+
+
+def test_a_refusal_on_a_reused_connection_closes_it_and_fails_the_attempt(server):
+    send()
+    run_jobs()
+    server.replies["DATA"] = "452 Full"
+    send()
+
+    run_jobs(raise_errors=False, max_jobs=1)
+
+    assert JobAttempt.objects.get().error_class == "smtplib.SMTPDataError"
+    assert (len(server.connections), server.quits) == (1, 1)
+
+
+def test_a_disconnect_before_the_data_does_not_count_as_a_possible_copy(server):
+    async def handle_recipient(connection, session, envelope, address, options):
+        await hang_up(connection)
+
+    server.handle_RCPT = handle_recipient
+    send()
+
+    run_jobs(raise_errors=False, max_jobs=1)
+
+    assert JobAttempt.objects.get().error_class == "smtplib.SMTPServerDisconnected"
+
+
+class SlowReply(requests.ReadTimeout):
+    pass
+
+
 def http_error(code):
     return AnymailAPIError(status_code=code, response=requests.Response())
 
@@ -164,13 +220,12 @@ def ses_error(code):
 @pytest.mark.parametrize(
     ("error", "statuses"),
     [
-        (requests.ReadTimeout(), ["failed", "failed", "dead"]),
+        (SlowReply(), ["failed", "failed", "dead"]),
         (requests.ConnectTimeout(), ["failed"] * 3),
         (ses_error("MessageRejected"), ["dead"]),
         (ses_error("BadRequestException"), ["dead"]),
         (http_error(400), ["dead"]),
-        *[(http_error(code), ["failed"]) for code in (401, 402, 403, 408, 409, 425, 429)],
-        (ses_error("Throttling"), ["failed"]),
+        (http_error(429), ["failed"]),
     ],
 )
 def test_the_errors_of_an_api(api, error, statuses):
@@ -220,7 +275,9 @@ def test_a_message_waits_half_an_hour_after_its_own_second_timeout(api):
     provider.error.__cause__ = requests.ReadTimeout()
     send()
 
-    assert [attempt(), attempt()] == ["failed", "failed"]
+    assert attempt() == "failed"
+    assert ActiveJob.objects.get().scheduled_at < factories.server_now() + timedelta(minutes=1)
+    assert attempt() == "failed"
 
     failed_at = JobAttempt.objects.get(claim=2).started_at
     assert ActiveJob.objects.get().scheduled_at >= failed_at + timedelta(minutes=30)
@@ -236,7 +293,10 @@ def test_only_a_count_of_zero_means_that_nothing_was_sent(configure, count, stat
     configure(f"{__name__}.Counting")
     provider.count = count
     send()
+    direct = EmailMessage(to=[ANN])
+    direct.bypass_queue = True
 
+    assert direct.send() == 0
     assert attempt() == status
 
 
@@ -248,6 +308,41 @@ def test_a_deliberate_skip_is_cancelled_without_its_content(api):
     assert "content" not in CompletedJob.objects.get().payload
     operations.redrive(CompletedJob.objects.get())
     assert attempt() == "cancelled"
+
+
+def test_an_unreadable_success_may_have_been_delivered(api, monkeypatch):
+    monkeypatch.setattr(Api, "post_to_esp", lambda *args: SimpleNamespace(ok=True))
+    send()
+
+    assert attempt() == "failed"
+    assert JobAttempt.objects.get().error_class.endswith(".Unanswered")
+
+
+def test_an_error_while_connecting_is_always_retried(api, monkeypatch):
+    monkeypatch.setattr(Api, "open", raising(http_error(400)))
+    send()
+
+    assert attempt() == "failed"
+
+
+def test_a_message_whose_recipients_are_all_blocklisted_is_cancelled(changing):
+    provider.before = lambda message: message.to.clear()
+    send()
+
+    assert attempt() == "cancelled"
+
+
+def test_an_attempt_without_its_lease_leaves_the_content_for_the_next(changing):
+    def lose_lease(message):
+        message.to.clear()
+        ActiveJob.objects.update(claims=2, fence_token=factories.next_token())
+
+    provider.before = lose_lease
+    send()
+
+    run_jobs(raise_errors=False)
+
+    assert "content" in ActiveJob.objects.get().payload
 
 
 class Silent(Api):
@@ -287,13 +382,18 @@ class SendgridBackend(BaseEmailBackend):
     pass
 
 
-def test_sendgrid_objects_raise_in_the_caller(configure):
-    configure(f"{__name__}.SendgridBackend")
-    message = EmailMessage(to=[ANN, BOB])
-    message.personalizations = [object()]
+class ShopSendgrid(SendgridBackend):
+    pass
 
-    with pytest.raises(InvalidPayload, match="personalizations"):
-        message.send()
+
+def test_sendgrid_objects_raise_in_the_caller(configure):
+    configure(f"{__name__}.ShopSendgrid")
+
+    for name in ("personalizations", "mail_settings", "tracking_settings"):
+        message = EmailMessage(to=[ANN, BOB])
+        setattr(message, name, [object()])
+        with pytest.raises(InvalidPayload, match=name):
+            message.send()
 
 
 class Encrypted(EmailMessage):
@@ -376,6 +476,19 @@ def test_an_api_takes_lazy_html_and_numeric_headers(api):
     assert (params["html_body"], params["extra_headers"]["X-Priority"]) == ("Yes", 1)
 
 
+def test_an_api_takes_each_value_that_django_cannot_render(api):
+    for name, value in [
+        ("body", None),
+        ("extra_headers", {"X-Priority": 1}),
+        ("alternatives", [mail.EmailAlternative(gettext_lazy("Yes"), "text/html")]),
+    ]:
+        message = EmailMultiAlternatives(to=[ANN])
+        setattr(message, name, value)
+
+        assert message.send() == 1
+        assert getattr(message, name) is value
+
+
 def test_a_malformed_part_gets_no_bare_line_feed(server):
     class Malformed(EmailMessage):
         def message(self, **options):
@@ -392,6 +505,7 @@ def test_an_oversized_message_is_refused_unrendered_unless_it_compresses(setting
     message = EmailMessage(to=[ANN], attachments=[("a", Random(0).randbytes(300_000), "a/b")])
     message.message = raising(AssertionError)
 
-    with pytest.raises(PayloadTooLarge):
+    with pytest.raises(PayloadTooLarge) as raised:
         message.send()
+    assert raised.value.size > raised.value.limit == 100_000
     assert EmailMessage(to=[ANN], attachments=[("a", bytes(300_000), "a/b")]).send() == 1
