@@ -7,6 +7,7 @@ import uuid
 
 import psycopg
 import pytest
+from django.core.exceptions import ImproperlyConfigured
 from django.db import connections
 from psycopg_pool import ConnectionPool
 
@@ -99,3 +100,38 @@ def test_a_pool_of_the_backend_gets_its_connection_back_and_is_not_asked_again(
 
         stats = pool.get_stats()
         assert (stats["requests_num"], stats["pool_available"]) == (1, 1)
+
+
+def test_the_projects_options_override_our_timeouts_but_not_our_name(configure):
+    given = {}
+    configure(
+        OPEN=lambda usual, params: given.update(params) or usual(params),
+        OPTIONS={"keepalives_idle": 99, "application_name": "shop"},
+    )
+
+    connect("default", "pgjobs test").close()
+
+    assert (given["keepalives_idle"], given["application_name"]) == (99, "pgjobs test")
+    assert (given["connect_timeout"], given["tcp_user_timeout"]) == (10, 20_000)
+
+
+def test_a_mistake_in_the_settings_is_no_outage(monkeypatch):
+    monkeypatch.setitem(connections["default"].settings_dict, "NAME", "x" * 64)
+
+    with pytest.raises(ImproperlyConfigured):
+        connect("default", "pgjobs test")
+
+
+@pytest.mark.parametrize(
+    ("pool", "size"),
+    [
+        (False, None),
+        (True, 4),
+        ({"min_size": 2, "max_size": None}, 2),
+        ({"min_size": 2, "max_size": 9}, 9),
+    ],
+)
+def test_the_size_of_djangos_pool_is_read_as_psycopg_does(monkeypatch, pool, size):
+    monkeypatch.setitem(connections.settings["default"], "OPTIONS", {"pool": pool})
+
+    assert backends.read_pool_sizes().get("default") == size

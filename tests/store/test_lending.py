@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import psycopg
 import pytest
@@ -25,13 +25,14 @@ def ask(own, query="SHOW application_name"):
         return connection.execute(query).fetchone()[0]
 
 
-def test_a_borrower_has_its_own_connection_only_without_an_offer(own):
+def test_a_borrower_has_its_own_connection_only_without_an_offer(own, background):
     before = own.connection
 
-    with lending(Session("default", "lent")):
-        assert ask(own) == "lent"
+    with lending(lent := Session("default", "lent")):
+        offered = lent.connection
+        assert ask(own) == background(ask, own).result(PATIENCE) == "lent"
 
-    assert before.closed
+    assert (before.closed, offered.closed) == (True, True)
     assert ask(own) == "own"
 
 
@@ -40,7 +41,8 @@ def test_a_session_of_another_database_is_not_borrowed(own):
         assert ask(own) == "own"
 
 
-def test_a_busy_lender_does_not_hold_up_the_borrower(own, background):
+def test_a_busy_lender_does_not_hold_up_the_borrower(own, background, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.store.connections.lending._LONGEST_WAIT", 0.001)
     with lending(lent := Session("default", "lent")), lent.lock:
         assert background(ask, own).result(PATIENCE) == "own"
 
@@ -54,3 +56,12 @@ def test_a_borrower_replaces_a_connection_that_has_become_read_only(own):
             ask(own, write)
 
         assert ask(own, write)
+
+
+def test_the_end_of_an_offer_leaves_a_newer_one(own):
+    with ExitStack() as older:
+        older.enter_context(lending(Session("default", "older")))
+        with lending(Session("default", "newer")):
+            older.close()
+
+            assert ask(own) == "newer"

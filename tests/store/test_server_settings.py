@@ -78,6 +78,26 @@ def test_our_sessions_turn_off_timeouts_that_would_end_them(configure, connectio
         assert session.execute(f"SHOW {name}").fetchone() == ("0",)
 
 
+def test_a_direct_session_has_the_projects_role_and_our_settings(db, monkeypatch):
+    options = {
+        "assume_role": query("SELECT current_user"),
+        "options": "-c default_transaction_isolation=serializable -c synchronous_commit=off",
+    }
+    monkeypatch.setitem(connections["default"].settings_dict, "OPTIONS", options)
+    expected = {
+        "role": options["assume_role"],
+        "transaction_isolation": "read committed",
+        "synchronous_commit": "on",
+        "lock_timeout": "250ms",
+        "idle_in_transaction_session_timeout": "1min",
+    }
+
+    with connect("default", "test") as session:
+        assert {
+            name: session.execute(f"SHOW {name}").fetchone()[0] for name in expected
+        } == expected
+
+
 def test_a_new_installation_needs_utf8(connection):
     wrapper = connections["default"].copy()
     name = wrapper.settings_dict["NAME"] = f"{connection.info.dbname}_latin1"

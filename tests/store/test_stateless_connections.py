@@ -10,7 +10,8 @@ import pytest
 from django.db import connections
 from psycopg import errors
 
-from django_pgjobs.store.connections.sessions import Session, SessionOptions
+from django_pgjobs.store.connections.sessions import Session, SessionOptions, connect
+from django_pgjobs.store.connections.stateless import execute_together
 from django_pgjobs.store.gates.admission import Entry, admit_by_limits
 from tests import factories
 from tests.fix_pgbouncer import session_state
@@ -169,3 +170,31 @@ def test_a_role_is_taken_for_each_transaction(serializable, connection, pooled_a
         assert client.execute("SELECT current_user").fetchone() != ("pgjobs_pooled",)
     finally:
         connection.execute("DROP ROLE pgjobs_pooled")
+
+
+@pytest.fixture
+def stateless(db):
+    """Return such a connection without a pooler, which is faster."""
+    with connect("default", "pgjobs test", SessionOptions(keeps_state=False)) as connection:
+        yield connection
+
+
+def test_a_snapshot_is_read_only_and_has_the_settings_only_while_it_lasts(stateless):
+    with stateless.snapshot():
+        shown = stateless.execute(f"{SHOW}, current_setting('transaction_read_only')").fetchone()
+
+    assert shown == (*(SHOWN | {"transaction_isolation": "repeatable read"}).values(), "on")
+    assert psycopg.Cursor(stateless).execute("SHOW enable_seqscan").fetchone() == ("on",)
+
+
+def test_statements_that_are_sent_together_may_end_in_comments(stateless):
+    statements = [("SELECT %(n)s -- a comment", {"n": number}) for number in (1, 2)]
+
+    assert execute_together(stateless, statements) == [[(1,)], [(2,)]]
+
+
+def test_an_error_quotes_no_value(stateless):
+    with pytest.raises(psycopg.DataError) as raised:
+        stateless.execute("SELECT %s::jsonb", ["{secret"])
+
+    assert "secret" not in str(raised.value)
