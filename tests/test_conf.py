@@ -10,6 +10,7 @@ import pytest
 from django.core.exceptions import ImproperlyConfigured
 
 from django_pgjobs.conf import PgJobsSettings, get_settings, get_shards
+from django_pgjobs.conf.releases import checksum_of
 
 CENTURY = timedelta(days=36_525)
 FIELDS = {field.name.upper(): field for field in dataclasses.fields(PgJobsSettings)}
@@ -134,6 +135,14 @@ def test_a_duration_may_be_seconds_or_text(key, value):
         ("PROCESS_MAX_MEMORY_BYTES", "2 GiB", 2**31),
         ("RELEASE", "abc123\n", "abc123"),
         ("TRACING", "Link", "link"),
+        ("TRACING", "none", None),
+        ("TRACING", "null", None),
+        ("SECRETS", "Allow", "allow"),
+        ("KEEP_LOGS", "ALL", "all"),
+        ("KEEP_LANGUAGE", "Jobs", "jobs"),
+        ("EXPECTED_WAITS", "a b", ("a", "b")),
+        ("SLOW_LIMITS", "the bank, smtp", ("the bank", "smtp")),
+        ("ALERT_EMAILS", "Ann <a@x.org>", ("Ann <a@x.org>",)),
         ("KEEP_LOGS", "none", "none"),
         ("DEFAULT_QUEUE", "shop:default", "shop:default"),
         ("JOB_MODULES", "a.jobs, b.jobs,", ("a.jobs", "b.jobs")),
@@ -250,3 +259,126 @@ def test_listen_database_requires_listen():
 
     assert "PGJOBS['LISTEN_DATABASE']" in message
     assert "PGJOBS['LISTEN']" in message
+
+
+@pytest.mark.parametrize(
+    ("key", "valid", "invalid"),
+    [
+        ("DEFAULT_QUEUE", "q" * 63, ["q" * 64]),
+        ("SCHEDULE_OWNER", "o" * 63, ["é" * 32]),
+        ("RELEASE", "r" * 200, ["r" * 201, "a\0b"]),
+        ("JOB_MODULES", "a.b", [".jobs", "a, b..c"]),
+        ("SECRETS", "refuse", ["deny"]),
+        ("TRACING", "parent", ["child"]),
+        ("KEEP_LOGS", "failed", ["some"]),
+        ("CELERY_QUEUES", [], [["mail"]]),
+        ("QUEUE_RETENTION", {"a": "90 days"}, [{"a": "91 days"}, {"a": 3599}, {1: 3600}]),
+        ("JOB_RETENTION", {"a": "90 days"}, [{"a": 3600, "b": "91 days"}]),
+        ("ALERT_INTERVAL", 3600, [3601, 0.09]),
+        ("ALERT_EMAILS", "a@x.org", ["a@x.org, b", ["A\tB <a@x.org>"]]),
+        ("ALERT_ADMIN_URL", "http://x.test", ["ftp://x.test", "http:///a", "http://x.test/a b"]),
+        ("ALERT_HEARTBEAT_URL", "https://x.test/@a", ["http://a@x.test", "http://x.test:0"]),
+    ],
+)
+def test_a_value_outside_its_bounds_is_rejected(key, valid, invalid):
+    PgJobsSettings.from_mapping({key: valid})
+
+    for value in invalid:
+        assert key in problem({key: value})
+
+
+@pytest.mark.parametrize(
+    ("given", "lease", "heartbeat"),
+    [
+        ({"LEASE_DURATION": 9}, 9, 3),
+        ({"LEASE_DURATION": 90}, 90, 15),
+        ({"HEARTBEAT_INTERVAL": 3}, 45, 3),
+        ({"HEARTBEAT_INTERVAL": 30}, 90, 30),
+    ],
+)
+def test_the_lease_or_the_heartbeat_can_be_set_alone(given, lease, heartbeat):
+    values = PgJobsSettings.from_mapping(given)
+
+    assert (values.lease_duration.seconds, values.heartbeat_interval.seconds) == (lease, heartbeat)
+    assert values.unresponsive_after.seconds == 2 * heartbeat
+
+
+def test_the_release_is_the_setting_or_else_the_first_variable_that_is_set(monkeypatch):
+    names = [
+        "SENTRY_RELEASE",
+        "GIT_COMMIT",
+        "SOURCE_VERSION",
+        "HEROKU_BUILD_COMMIT",
+        "RENDER_GIT_COMMIT",
+    ]
+    for name in names:
+        monkeypatch.setenv(name, name.ljust(201, "."))
+
+    assert PgJobsSettings(release="1.0").current_release == "1.0"
+    for name in names:
+        assert PgJobsSettings().current_release == name.ljust(200, ".")
+        monkeypatch.setenv(name, "not\nprintable")
+
+
+def test_the_checksum_of_a_release_covers_modules_but_not_settings_or_uploads(
+    tmp_path, monkeypatch
+):
+    def changes(name):
+        before, path = checksum_of(["released", "missing"]), tmp_path / "released" / name
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("pass")
+        return checksum_of(["released", "missing"]) != before
+
+    (tmp_path / "released").mkdir()
+    monkeypatch.syspath_prepend(tmp_path)
+
+    assert all(map(changes, ["__init__.py", "shop/__init__.py", "shop/jobs.py"]))
+    assert not any(map(changes, ["local_settings.py", "uploads/a.py"]))
+
+
+def test_secrets_are_left_out_of_the_repr():
+    url = "https://x.test/hunter2"
+    values = PgJobsSettings(
+        encryption_keys=("hunter2",),
+        outbox={"a": {"URL": url}},
+        alert_webhook_url=url,
+        alert_heartbeat_url=url,
+    )
+
+    assert "hunter2" not in repr(values)
+
+
+def test_only_the_first_shard_inherits_the_listen_database(settings):
+    shards = {"default": {}, "eu": {"NUMBER": 99}, "us": {"NUMBER": 1, "LISTEN_DATABASE": "own"}}
+    settings.PGJOBS = {"LISTEN_DATABASE": "direct", "SHARDS": shards}
+
+    assert [one.settings.listen_database for one in get_shards().values()] == [
+        "direct",
+        None,
+        "own",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("mapping", "key"),
+    [
+        ({"SHARD_OF_TENANT": "shop.shard_of"}, "SHARDS"),
+        ({"SHARDS": {"eu": {"NUMBER": -1}}}, "NUMBER"),
+        ({"SHARDS": {"eu": {"NUMBER": 1, "TENANTS": [1, 2.5]}}}, "TENANTS"),
+        (
+            {
+                "SHARDS": {
+                    "default": {"QUEUES": "a"},
+                    "eu": {"NUMBER": 1},
+                    "us": {"NUMBER": 2, "QUEUES": "a"},
+                }
+            },
+            "QUEUES",
+        ),
+    ],
+)
+def test_shards_that_cannot_be_routed_to_are_rejected(settings, mapping, key):
+    settings.PGJOBS = mapping
+
+    with pytest.raises(ImproperlyConfigured, match=key):
+        get_shards()

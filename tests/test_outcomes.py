@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pickle
 from datetime import timedelta
+from decimal import Decimal
 
 import pytest
 
 from django_pgjobs import Cancel, Retry, Snooze
+from django_pgjobs.outcomes import Suspended, suspension_in
 
 MINUTE = timedelta(minutes=1)
 
@@ -36,6 +38,7 @@ def test_a_delay_is_a_timedelta_of_zero_or_more(make):
     "make", [Snooze, lambda delay: Retry(delay=delay)], ids=["snooze", "retry"]
 )
 def test_a_delay_above_a_century_is_rejected(make):
+    assert make(timedelta(days=36_525)).delay.days == 36_525
     with pytest.raises(ValueError, match=r"delay .*36525"):
         make(timedelta.max)
 
@@ -45,3 +48,26 @@ def test_an_outcome_crosses_processes(outcome):
     copy = pickle.loads(pickle.dumps(outcome))  # noqa: S301
 
     assert (type(copy), str(copy), vars(copy)) == (type(outcome), str(outcome), vars(outcome))
+
+
+def test_a_delay_may_be_any_number_of_seconds_or_text():
+    assert {Snooze(delay).delay for delay in (60, 60.0, Decimal(60), "1 min")} == {MINUTE}
+
+
+def test_a_delay_of_zero_overrides_one_in_the_reason():
+    assert Retry(MINUTE, delay=0).delay == timedelta(0)
+
+
+def test_a_subclass_may_have_a_number_as_its_reason(caplog):
+    class Throttled(Retry):
+        pass
+
+    assert (Throttled("429").delay, caplog.messages) == (None, [])
+
+
+def test_a_task_group_is_suspended_only_if_none_of_its_tasks_has_failed():
+    first, second = Suspended("a", MINUTE), Suspended("b", MINUTE)
+    inner = BaseExceptionGroup("", [first, second])
+
+    assert suspension_in(BaseExceptionGroup("", [inner])) is first
+    assert suspension_in(BaseExceptionGroup("", [inner, KeyError()])) is None

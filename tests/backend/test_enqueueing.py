@@ -181,6 +181,18 @@ class TestPolicies:
 
         assert task_backends["default"].define(task).max_attempts == 2
 
+    @configured(OPTIONS={"atomic": True})
+    def test_a_task_can_turn_off_a_backend_option(self):
+        assert not task_backends["default"].define(changed(tasks.echo, atomic=False)).atomic
+
+    @configured(QUEUES=[])
+    def test_the_job_has_the_queue_and_priority_of_its_task(self):
+        task = changed(tasks.echo, queue_name="mail", priority=5)
+
+        definition = task_backends["default"].define(task)
+
+        assert (definition.queue, definition.priority) == ("mail", 5)
+
     def test_the_options_of_the_target_backend_apply(self):
         result = tasks.echo.using(backend="reports").enqueue()
 
@@ -256,6 +268,7 @@ class TestResult:
 
         assert (result.status, result.return_value) == (TaskResultStatus.SUCCESSFUL, 1e16)
         assert result.finished_at > result.started_at
+        assert result.errors == []
 
     def test_each_failed_attempt_leaves_an_error_and_a_worker(self):
         result = tasks.echo.enqueue()
@@ -272,7 +285,8 @@ class TestResult:
 
     def test_requeued_attempts_do_not_count(self):
         result = tasks.echo.enqueue()
-        end(connection, begin(), Outcome.RELEASED, delay=timedelta(0))
+        for outcome in (Outcome.RELEASED, Outcome.SNOOZED):
+            end(connection, begin(), outcome, delay=timedelta(0))
 
         result.refresh()
 
