@@ -47,4 +47,5 @@ def redact(value: Any, name: object = "") -> Any:
         return {key: redact(item, key) for key, item in value.items()}
     if type(value) in {list, tuple}:
         return type(value)(redact(item, name) for item in value)
-    return REDACTED if type(value) is str and find_secret(encode({str(name): value})) else value
+    is_secret = type(value) is str and find_secret(encode({str(name): value})) is not None
+    return REDACTED if is_secret else value
