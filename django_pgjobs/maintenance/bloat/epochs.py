@@ -101,12 +101,9 @@ def _positions_of(epochs: Epochs) -> tuple[int, ...]:
     )
 
 
-# Epochs of running rows: there are few, so a new epoch always moves them all.
-
-
 @dataclass(slots=True, kw_only=True)
 class RunningEpochs:
-    """Starts new epochs of running rows, and moves the rows of old ones.
+    """Starts new epochs of running rows, and moves all rows of old ones, which are few.
 
     Tenant caps count running rows from the lowest epoch up, and would miss a row below it. So the
     lowest epoch is only raised after every claim that may have read an older one has ended.
@@ -130,20 +127,21 @@ class RunningEpochs:
             self._claims = list_claims(connection)
             self._age.restart(epochs)
         moved = restamp_running(connection, limit=batch_size, from_epoch=lowest)
-        if epochs.running_epoch_low < newest and len(moved) < batch_size:
+        if lowest == 0 and len(moved) == batch_size:
+            # The next step must scan all epochs again.
+            self._claims = None
+        elif epochs.running_epoch_low < newest and len(moved) < batch_size:
             self._claims &= list_claims(connection)
             if not self._claims:
                 raise_running_epoch_low(connection, epoch=newest)
         return moved
 
 
-# Waiting floor: where the stager starts its index scan while something holds back vacuum.
-
-
 @dataclass(slots=True, kw_only=True)
 class WaitingFloor:
     """Raises the floor of waiting rows above the dead index entries that staged jobs leave.
 
+    The floor is where the stager starts its index scan while something holds back vacuum.
     Waiting rows are written with a time in the future, so only transactions that are already
     writing can add a row below a time that has passed. The floor is raised once they have ended.
     If some take too long, it is raised anyway, and lowered again when one of them ends. It is also
