@@ -27,9 +27,9 @@ from .reasons import check_reason
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
 CHANGE_QUEUE: Final = "django_pgjobs.change_queueconfig"
 
-#: The range of a queue's durations, which satisfies the table's check constraints.
+#: The range of a queue's durations, as in the table's constraints, where a year has 360 days.
 SHORTEST: Final = timedelta(milliseconds=1)
-LONGEST: Final = timedelta(days=365_000)
+LONGEST: Final = timedelta(days=360_000)
 
 #: How many jobs a resume unblocks itself. The maintenance process unblocks the rest.
 _UNBLOCKED_AT_ONCE: Final = 10_000
