@@ -191,11 +191,11 @@ def test_a_pause_and_its_end_apply_to_one_queue():
 
 
 def test_a_target_is_from_a_millisecond_to_a_thousand_years():
-    for target in (timedelta(milliseconds=1), timedelta(days=359_999), None):
+    for target in (timedelta(milliseconds=1), timedelta(days=360_000), None):
         queues.set_target(None, "mail", target)
         assert QueueConfig.objects.get().target == target
 
-    for target in (0, timedelta(microseconds=999), timedelta(days=365_001)):
+    for target in (0, timedelta(microseconds=999), timedelta(days=360_001)):
         with pytest.raises(OperationError, match="target"):
             queues.set_target(None, "mail", target)
 

@@ -207,16 +207,16 @@ def test_a_transaction_that_has_written_pins_the_horizon_while_others_write(conn
 
 
 @pytest.mark.parametrize(
-    ("create", "sequence", "count"),
-    [(factories.pending_job, "jobs_epoch", 2), (factories.running_job, "jobs_running_epoch", 1)],
+    ("create", "sequence"),
+    [(factories.pending_job, "jobs_epoch"), (factories.running_job, "jobs_running_epoch")],
 )
-def test_rows_below_the_lowest_epoch_are_moved_in_batches(connection, create, sequence, count):
-    keep, jobs = keeper(), [create().id for _ in range(count)]
+def test_rows_below_the_lowest_epoch_are_moved_in_batches(connection, create, sequence):
+    keep, jobs = keeper(), [create().id, create().id]
     connection.execute(f"SELECT setval('{sequence}', 3), setval('{sequence}_low', 3)")
 
-    reports = [keep.run_once(connection, batch_size=1) for _ in range(count + 1)]
+    reports = [keep.run_once(connection, batch_size=1) for _ in range(3)]
 
-    assert [report.is_full for report in reports] == [True] * count + [False]
+    assert [report.is_full for report in reports] == [True, True, False]
     assert sorted(one for report in reports for one in report.touched) == jobs
 
 

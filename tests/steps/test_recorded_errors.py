@@ -99,7 +99,7 @@ def test_a_response_loses_only_its_credentials():
     response = pytest.importorskip("requests").Response()
     private = ["Authorization", "X-Secret", "Session-Id", "X-Token", "X-Api-Key"]
     response.headers.update(dict.fromkeys(private, "hunter2"))
-    response.headers["X-Tokens-Left"] = "7"
+    response.headers.update({"X-Echo": "sk_live_hunter2", "X-Tokens-Left": "7"})
     response.url, response.encoding = "https://ada:hunter2@bank.example/pay#hunter2", "latin-1"
 
     (again,) = replayed(ValueError(response)).args
