@@ -438,3 +438,11 @@ def test_the_child_of_a_chunk_inherits_only_what_all_its_jobs_have(declare, sett
     run_jobs()
 
     assert ActiveJob.objects.get().meta["tags"] == ["shop:1"]
+
+
+def test_an_operators_reason_matches_in_any_case():
+    record(None, "pause queue", "mail", reason="For Ann@Example.com")
+
+    erase(None, Person(text=ANN))
+
+    assert ANN not in AuditEntry.objects.get(action="pause queue").reason.lower()
