@@ -443,6 +443,6 @@ def test_the_child_of_a_chunk_inherits_only_what_all_its_jobs_have(declare, sett
 def test_an_operators_reason_matches_in_any_case():
     record(None, "pause queue", "mail", reason="For Ann@Example.com")
 
-    erase(None, Person(text=ANN))
+    erase(Person(text=ANN))
 
-    assert ANN not in AuditEntry.objects.get(action="pause queue").reason.lower()
+    assert ANN not in AuditEntry.objects.get(act="pause queue").reason.lower()
