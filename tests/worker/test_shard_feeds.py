@@ -8,18 +8,17 @@ from django.db import connections
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job
+from tests.shards.conftest import alias_for
 from tests.worker.options import worker_options
 from tests.worker.turns import registry_of
 
 
 @pytest.fixture(autouse=True)
-def _shards(settings, monkeypatch):
+def _shards(settings):
     """Configure a second shard. Nothing connects to it."""
-    for alias in ("eu", "eu_direct"):
-        monkeypatch.setitem(
-            connections.settings, alias, connections.settings["default"] | {"NAME": "eu"}
-        )
-    settings.PGJOBS = {"SHARDS": {"eu": {"NUMBER": 3, "LISTEN_DATABASE": "eu_direct"}}}
+    with alias_for("eu", "dbname=eu"), alias_for("eu_direct", "dbname=eu"):
+        settings.PGJOBS = {"SHARDS": {"eu": {"NUMBER": 3, "LISTEN_DATABASE": "eu_direct"}}}
+        yield
 
 
 @pytest.fixture
