@@ -56,7 +56,7 @@ format: $(READY) ## put imports and layout in order
 serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to look at in its admin
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
 
-### Before a merge
+### Before a merge or a release
 .PHONY: thorough exhaustive compatibility upgrades docs types mypy pyright migrations
 
 thorough: $(READY) ## run the tests that `make test` leaves out
