@@ -108,6 +108,7 @@ def test_the_session_disconnects_after_a_failover_or_a_change_of_pool_mode(sessi
         session.note_error(error)
 
         assert before.closed
+        assert session.connection is not before
 
 
 def test_the_session_disconnects_if_a_transaction_was_left_open(session):

@@ -172,6 +172,7 @@ def test_the_second_check_learns_of_a_loss(heartbeat, attempt, connection, unwan
     heartbeat.check()
     heartbeat.check()
 
+    assert attempt.is_lost
     assert attempt.context._stop_reason == StopReason.LEASE_LOST
     assert unwanted == [attempt]
 
@@ -234,6 +235,7 @@ def test_handlers_are_interrupted_one_lease_after_the_last_beat(
 
     now += 2
     heartbeat._after_error()
+    assert attempt.is_lost
     assert (attempt.context._stop_reason, unwanted) == (StopReason.ISOLATED, [attempt])
 
 

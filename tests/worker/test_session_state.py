@@ -93,8 +93,9 @@ def test_comments_can_be_disabled(kept):
     assert contextvars.copy_context().run(say, 42) == "SELECT 1"
 
 
-def test_a_query_that_would_be_prepared_is_left_as_it_is(as_handler, kept, monkeypatch):
-    monkeypatch.setitem(kept.settings_dict, "OPTIONS", {"prepare_threshold": 0})
+@pytest.mark.parametrize("threshold", [0, 5])
+def test_a_query_that_would_be_prepared_is_left_as_it_is(as_handler, kept, monkeypatch, threshold):
+    monkeypatch.setitem(kept.settings_dict, "OPTIONS", {"prepare_threshold": threshold})
 
     assert as_handler(OWN_QUERY) == (OWN_QUERY,)
 
