@@ -113,6 +113,9 @@ class PgJobsSettings:
     inherit_tags: bool = False
     #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
     require_selection: bool = False
+    #: Whether ``pgjobs_erase`` stops at any line in a list of addresses or ids that is neither, if
+    #: that line alone selects jobs and has not been confirmed.
+    strict_erasure_lists: bool = False
     #: Whether a worker refuses to start if its database role lacks a grant of ``pgjobs_roles``.
     require_grants: bool = False
     #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
