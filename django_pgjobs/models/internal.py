@@ -274,6 +274,14 @@ class AlertState(InternalModel):
         db_table = "pgjobs_alerts"
 
 
+class EnvironmentMark(InternalModel):
+    id = models.SmallIntegerField(primary_key=True)
+    name = models.TextField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_environment"
+
+
 class MaintenanceLeader(InternalModel):
     name = models.TextField(primary_key=True)
     leader_id = models.TextField()

@@ -77,3 +77,18 @@ CREATE TABLE pgjobs_id_ranges (
 
 CREATE INDEX pgjobs_id_ranges_ids ON pgjobs_id_ranges USING gist (numrange(first_id, last_id, '[]'))
     WHERE first_id IS NOT NULL;
+
+-- The environment that the jobs belong to, such as production.
+--
+-- Written by `migrate` from `PGJOBS["ENVIRONMENT"]`, and by operators. Without a row, any worker may run the jobs.
+CREATE TABLE pgjobs_environment (
+    id    smallint NOT NULL DEFAULT 1,
+    name  text     NOT NULL,
+
+    CONSTRAINT pgjobs_environment_pkey PRIMARY KEY (id),
+    CONSTRAINT pgjobs_environment_id CHECK (id = 1),
+    CONSTRAINT pgjobs_environment_name CHECK (name <> '')
+);
+
+-- Every worker reads it, even with the grants of an older release.
+GRANT SELECT ON pgjobs_environment TO PUBLIC;

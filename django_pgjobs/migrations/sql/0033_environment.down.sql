@@ -1,0 +1,3 @@
+-- Reverses 0033_environment.
+
+DROP TABLE pgjobs_environment;
