@@ -7,7 +7,7 @@ import os
 import subprocess
 import tarfile
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -24,11 +24,13 @@ class Release:
     Attributes:
         format: of the database that it creates.
         rolling: its workers keep running on the newest schema.
+        suite: the options with which its pytest selects the tests for ``make compatibility``.
     """
 
     commit: str
     format: int
     rolling: bool
+    suite: list[str] | None = field(default=None, compare=False)
 
     def __str__(self):
         return self.commit[:7]

@@ -21,16 +21,54 @@ def test_only_listed_failures_are_accepted(outcomes, problems):
     assert len(judge(outcomes, {"listed": "A reason."})) == problems
 
 
-@pytest.mark.process
-def test_a_releases_tests_get_todays_package_and_a_failed_import_counts(tmp_path):
-    folder = stage(RELEASES[3], tmp_path)
-    (folder / "test_gone.py").write_text("import django_pgjobs.gone", encoding="utf-8")
-    (folder / "test_version.py").write_text(
-        "from django_pgjobs import __version__\n"
-        f"def test(): assert __version__ == {django_pgjobs.__version__!r}",
-        encoding="utf-8",
-    )
+CASES = f"""
+import pytest
 
-    outcomes = run_tests(folder, "test_gone.py", "test_version.py")
+import django_pgjobs
+from django_pgjobs import conf
 
-    assert outcomes == {"test_gone.py": "failed", "test_version.py::test": "passed"}
+def test_version(): assert django_pgjobs.__version__ == {django_pgjobs.__version__!r}
+def test_listed(): assert False
+def test_listed_is_only_a_prefix(): assert False
+def test_private_import(): from django_pgjobs.conf import vanished
+def test_private_attribute(): conf.get_settings()._vanished
+def test_private_patch(monkeypatch): monkeypatch.setattr(conf, "_VANISHED", 1)
+def test_other_library(): pytest.vanished
+
+def test_public_name(monkeypatch):
+    monkeypatch.delattr(django_pgjobs.JobContext, "is_final")
+    django_pgjobs.JobContext.is_final
+
+def test_error_in_the_package(monkeypatch):
+    monkeypatch.delattr(conf.PgJobsSettings, "from_mapping")
+    conf.get_shards.__wrapped__()
+"""
+
+
+@pytest.mark.slow
+def test_a_releases_tests_get_todays_package_and_only_private_names_are_excused(tmp_path):
+    folder = stage(RELEASES[-1], tmp_path, listed=["test_cases.py::test_listed"])
+    files = {
+        "test_cases.py": CASES,
+        "test_gone.py": "import django_pgjobs.gone\ndef test_a(): ...\ndef test_b(): ...",
+        "test_broken.py": "import no_such_library",
+    }
+    for name, source in files.items():
+        (folder / name).write_text(source, encoding="utf-8")
+
+    outcomes = run_tests(folder, "-n", "1", *files)
+
+    assert outcomes == {
+        "test_cases.py::test_version": "passed",
+        "test_cases.py::test_listed": "listed",
+        "test_cases.py::test_listed_is_only_a_prefix": "failed",
+        "test_cases.py::test_private_import": "moved",
+        "test_cases.py::test_private_attribute": "moved",
+        "test_cases.py::test_private_patch": "moved",
+        "test_cases.py::test_other_library": "failed",
+        "test_cases.py::test_public_name": "failed",
+        "test_cases.py::test_error_in_the_package": "failed",
+        "test_gone.py::test_a": "moved",
+        "test_gone.py::test_b": "moved",
+        "test_broken.py": "failed",
+    }

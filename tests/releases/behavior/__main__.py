@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
+from collections import Counter
 from pathlib import Path
 
 from tests.releases.catalog import RELEASES
 
-from .running import SUITES, exceptions_of, judge, run_tests, stage
+from .running import PROGRAMS, exceptions_of, judge, run_tests, stage
 
 
 def main() -> int:
@@ -20,25 +21,32 @@ def main() -> int:
         "--release", type=lambda commit: commit[:7], choices=releases, default=str(RELEASES[-1])
     )
     parser.add_argument("--workers", default="logical", help="how many tests run at once")
-    parser.add_argument("tests", nargs="*", default=SUITES, help="paths within the release")
+    parser.add_argument("tests", nargs="*", help="paths within the release, instead of its suite")
     options = parser.parse_args()
     release = releases[options.release]
     reasons = exceptions_of(release)
     with tempfile.TemporaryDirectory(prefix="pgjobs-behavior-") as name:
-        folder = stage(release, Path(name))
-        # Some of them would wait for minutes for what no longer happens.
-        chosen = [*options.tests, *(f"--deselect={test}" for test in reasons)]
+        folder = stage(release, Path(name), listed=reasons)
+        chosen = options.tests or release.suite or PROGRAMS
         outcomes = run_tests(folder, "-n", options.workers, "--dist=worksteal", *chosen)
-        failed = {test for test, outcome in outcomes.items() if outcome == "failed"}
+        failed = sorted(test for test, outcome in outcomes.items() if outcome == "failed")
         # A release's tests can't be fixed, and some need more CPU than the others leave them.
-        if again := sorted(failed):
-            print("Running again, one at a time:", *again, sep="\n    ", flush=True)
-            outcomes |= run_tests(folder, *again)
+        if failed:
+            print("Running again, one at a time:", *failed, sep="\n    ", flush=True)
+            outcomes |= run_tests(folder, *failed)
     for test in sorted(reasons):
         print(f"Known exception: {test}\n    {reasons[test]}")
+    for test, outcome in sorted(outcomes.items()):
+        if outcome == "moved":
+            print(f"Uses a private name that has moved: {test}")
     problems = judge(outcomes, reasons)
-    passed = list(outcomes.values()).count("passed")
-    print(*problems, f"{release}: {passed} of {len(outcomes)} tests passed.", sep="\n")
+    counts = Counter(outcomes.values())
+    summary = (
+        f"{release}: {counts['passed']} passed, {counts['failed']} failed, "
+        f"{counts['skipped']} skipped, {counts['listed']} listed as exceptions, and "
+        f"{counts['moved']} can't run because a private name has moved."
+    )
+    print(*problems, summary, sep="\n")
     return 1 if problems else 0
 
 

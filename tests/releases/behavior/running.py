@@ -16,8 +16,8 @@ from tests.releases.catalog import extract
 from tests.releases.sites import TODAY
 from tools.postgres_binaries import home
 
-#: The tests that use the package as a project does.
-SUITES = ["tests/acceptance", "tests/docs", "tests/example"]
+#: The tests that use the package as a project does, for a release that names no suite.
+PROGRAMS = ["tests/acceptance", "tests/docs", "tests/example"]
 
 #: The only reasons for which a released test may fail.
 KINDS = ("corrected_result", "private_import")
@@ -36,7 +36,7 @@ def exceptions_of(release):
     }
 
 
-def stage(release, folder):
+def stage(release, folder, listed=()):
     """Extract a release, and replace its package, which its tests also build wheels from."""
     extract(release, folder)
     # As root, the tests run their servers as another user.
@@ -44,6 +44,7 @@ def stage(release, folder):
     shutil.rmtree(folder / "django_pgjobs")
     shutil.copytree(TODAY / "django_pgjobs", folder / "django_pgjobs")
     shutil.copy(_HERE / "outcomes_plugin.py", folder)
+    (folder / "listed.json").write_text(json.dumps(list(listed)), encoding="utf-8")
     for path in (folder / "tests").rglob("*.py"):
         source = path.read_text(encoding="utf-8")
         for old, new in _LISTED["moved"].items():
@@ -53,7 +54,7 @@ def stage(release, folder):
 
 
 def run_tests(folder, *arguments):
-    """Run pytest in a staged release; return passed, failed or skipped for each test's id."""
+    """Run pytest in a staged release; return each test's outcome by its id."""
     command = [sys.executable, "-m", "pytest", "-p", "outcomes_plugin", "-m", "", "--tb=short"]
     environment = os.environ | {"PYTHONPATH": str(folder), "PGJOBS_POSTGRES_HOME": str(home())}
     done = subprocess.run(
