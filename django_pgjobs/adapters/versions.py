@@ -1,12 +1,18 @@
-"""Optional libraries that another package may have installed, ignoring our extras' bounds."""
+"""Versions of Python and libraries that install with the package, but aren't supported."""
 
 from __future__ import annotations
 
+import platform
 import re
 from importlib.metadata import PackageNotFoundError, version
 from typing import Final
 
-#: The lower bounds of the extras.
+import django
+
+#: The newest versions that the tests run on. A worker uses private APIs of both.
+NEWEST_TESTED: Final = {"Python": "3.15", "Django": "6.1"}
+
+#: The lower bounds of the extras, which another package may ignore when it installs the library.
 _MINIMUM: Final = {"django-tasks": "0.12", "sentry-sdk": "2"}
 
 
@@ -20,6 +26,23 @@ def explain_outdated(library: str) -> str | None:
     if _numbers(installed) >= _numbers(minimum):
         return None
     return f"django-pgjobs needs {library} {minimum} or later, but {installed} is installed."
+
+
+def explain_untested() -> str | None:
+    """Return a message if Python or Django is newer than the tested versions."""
+    running = {"Python": platform.python_version(), "Django": django.__version__}
+    untested = [
+        f"{name} {running[name]} (the newest tested is {newest})"
+        for name, newest in NEWEST_TESTED.items()
+        if _numbers(running[name])[:2] > _numbers(newest)
+    ]
+    if not untested:
+        return None
+    return (
+        f"This version of django-pgjobs has not been tested with {' or '.join(untested)}. "
+        "Timeouts and connection cleanup use private APIs, which may have changed. Upgrade "
+        "django-pgjobs, or use a tested version."
+    )
 
 
 def _numbers(text: str) -> list[int]:

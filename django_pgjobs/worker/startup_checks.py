@@ -16,6 +16,7 @@ import psycopg
 from django.conf import settings as django_settings
 from django.db import DatabaseError, connections
 
+from ..adapters.versions import explain_untested
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.pools import PROCESSES
@@ -74,6 +75,8 @@ class StartupChecks:
         # Here, because a module may have to be imported in the main thread.
         registry.discover()
         adapt_to_patches()
+        if message := explain_untested():
+            logger.warning(message)
         if self.celery_tasks is None:
             warn_of_patches()
             warn_of_small_pools(self.options, registry)
