@@ -149,7 +149,7 @@ def _warn_of_unfinished_jobs(alias: str) -> None:
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Number a new shard, advance lagging sequences, and store what the code declares.
+    """Number and mark a new shard, advance lagging sequences, and store what the code declares.
 
     ``flush`` also sends this signal, without a plan.
     """
@@ -181,6 +181,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         )
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)
+    _mark_environment(using, verbosity)
     # A flush leaves no rows for a sequence to lag behind.
     advanced = advance_sequences(connection) if "plan" in kwargs else []
     if verbosity and advanced:
@@ -194,3 +195,18 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
+
+
+def _mark_environment(alias: str, verbosity: int) -> None:
+    # These need the app registry.
+    from .administration.environment import mark_if_unmarked  # noqa: PLC0415
+    from .producer.guards.mistakes import is_test_run  # noqa: PLC0415
+    from .shards import on_shard  # noqa: PLC0415
+
+    # A test database belongs to no environment, and may be kept for a run with other settings.
+    if is_test_run():
+        return
+    with on_shard(alias):
+        is_marked = mark_if_unmarked()
+    if verbosity and is_marked:
+        print(f"  Jobs now belong to the environment {get_settings().environment!r}")

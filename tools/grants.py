@@ -45,9 +45,9 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 #: Producers leave unblocking to workers and maintenance, because it can finish jobs.
 #: They read output only with a grant of their own, like results. Only handlers have next runs.
-#: A tenant is moved by the owner of the tables.
+#: The owner of the tables moves tenants and adopts copies.
 LEFT_OUT: Final = {
-    "admin": {"tenant_moves.py"},
+    "admin": {"copies.py", "tenant_moves.py"},
     "producer": {"dependents.py", "next_runs.py", "output.py", "unblocking.py"},
 }
 
@@ -350,8 +350,9 @@ def derive(connection: psycopg.Connection[Any]) -> str:
             rights.columns["jobs_completed", "SELECT"] |= {"job_name", "tenant_id"}
             rights.columns["job_attempts", "SELECT"].add("finished_at")
         else:
-            # They check whether the migrations have been applied.
+            # They check whether the migrations have been applied, and whose database it is.
             rights.columns[_MIGRATIONS, "SELECT"].add(_ANY)
+            rights.columns["pgjobs_environment", "SELECT"].add(_ANY)
         parts.append(f"\n-- {role}: {purpose}.\n" + "".join(_lines(role, rights, planner)))
     parts.append("\n-- reader: dashboards, without the arguments, results and errors of jobs.\n")
     for name, columns in sorted(planner.tables.values()):

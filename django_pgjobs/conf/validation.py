@@ -42,6 +42,8 @@ _MIN_RETENTION: Final = timedelta(hours=1)
 
 _MAX_OWNER_BYTES: Final = 63
 
+_MAX_ENVIRONMENT_LENGTH: Final = 200
+
 #: Numbers that are not listed must fit a PostgreSQL integer.
 _MAXIMUMS: Final = {
     "default_max_attempts": MAX_ATTEMPTS,
@@ -103,6 +105,7 @@ def check_values(values: PgJobsSettings) -> None:
     _check_retentions("queue_retention", values.queue_retention, values.history_retention)
     _check_retentions("job_retention", values.job_retention, values.history_retention)
     _check_strings(values)
+    _check_environment(values)
     _check_combinations(values)
     if (memory := values.process_max_memory_bytes) and memory < 2**20:
         logger.warning(
@@ -176,6 +179,12 @@ def _check_strings(values: PgJobsSettings) -> None:
         raise _invalid("schedule_owner", f"a string of 1 to {_MAX_OWNER_BYTES} bytes", owner)
     if len(release) > MAX_RELEASE_LENGTH or not release.isprintable():
         raise _invalid("release", f"at most {MAX_RELEASE_LENGTH} printable characters", release)
+
+
+def _check_environment(values: PgJobsSettings) -> None:
+    if len(values.environment) > _MAX_ENVIRONMENT_LENGTH or not values.environment.isprintable():
+        rule = f"at most {_MAX_ENVIRONMENT_LENGTH} printable characters"
+        raise _invalid("environment", rule, values.environment)
 
 
 def _check_combinations(values: PgJobsSettings) -> None:

@@ -195,6 +195,9 @@ class PgJobsSettings:
     job_retention: Mapping[str, timedelta] | None = None
     #: Name of this codebase. If several share the tables, ``migrate`` removes only its schedules.
     schedule_owner: str = "project"
+    #: Name of this site, such as ``"production"``. ``migrate`` marks an unmarked database with it,
+    #: and workers and maintenance refuse a database that has another mark.
+    environment: str = ""
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
     #: The default ``MAX_EVENT_AGE`` of webhook targets. None means no limit.

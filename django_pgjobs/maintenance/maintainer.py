@@ -51,7 +51,13 @@ from ..definitions.registry import Registry
 from ..definitions.schedules.slots import Defaults
 from ..shards import on_shard
 from ..store.connections.lending import borrow_instead_of
-from ..store.connections.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
+from ..store.connections.sessions import (
+    RESPONSE_FACTOR,
+    EnvironmentSession,
+    Session,
+    SessionOptions,
+    new_process_id,
+)
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
 from ..store.outages import is_transient, is_unavailable
@@ -194,10 +200,7 @@ class Maintainer:
         # Not behind a pooler, which would pass the session and its long timeout to other clients.
         if settings.keeps_state and settings.maintenance_ddl is not False:
             services.append(_new_reindexer(settings))
-        session = Session(
-            settings.database, "pgjobs maintenance", SessionOptions.from_settings(settings)
-        )
-        return cls(session, services)
+        return cls(EnvironmentSession(settings, "pgjobs maintenance"), services)
 
     def stop(self) -> None:
         """Make ``run`` return after the current step.

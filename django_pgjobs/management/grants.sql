@@ -63,6 +63,7 @@ GRANT SELECT, INSERT, UPDATE (size, returned, expires_at), DELETE ON pgjobs_cele
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"worker";
 GRANT SELECT, INSERT, UPDATE (revoked_at), DELETE ON pgjobs_celery_revocations TO :"worker";
 GRANT SELECT, INSERT, UPDATE (queue_name, priority, max_attempts, payload_version, unique_for, unique_by, group_by, key_defaults) ON pgjobs_declarations TO :"worker";
+GRANT SELECT ON pgjobs_environment TO :"worker";
 GRANT INSERT ON pgjobs_gate_changes TO :"worker";
 GRANT SELECT ON pgjobs_id_ranges TO :"worker";
 GRANT SELECT ON pgjobs_job_pauses TO :"worker";
@@ -116,6 +117,7 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_chords TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_results TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_celery_revocations TO :"admin";
 GRANT SELECT ON pgjobs_declarations TO :"admin";
+GRANT SELECT ON pgjobs_environment TO :"admin";
 GRANT SELECT, INSERT, DELETE ON pgjobs_gate_changes TO :"admin";
 GRANT SELECT ON pgjobs_id_ranges TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON pgjobs_job_pauses TO :"admin";

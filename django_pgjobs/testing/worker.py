@@ -111,6 +111,9 @@ class _InlineFeed(Feed):
         self.finisher.output = _InlineWriter(self.session, self._worker.id, wake=lambda: None)
         return self.finisher.output
 
+    def _new_claim_session(self) -> Session:
+        return self.session
+
     def _new_session(
         self, purpose: str, longest_response: timedelta | None = None, *, listens: bool = False
     ) -> Session:

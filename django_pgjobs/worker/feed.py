@@ -22,7 +22,7 @@ from ..definitions.attempts.output import OutputSink
 from ..definitions.pools import THREADS
 from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
-from ..store.connections.sessions import Session, SessionOptions
+from ..store.connections.sessions import EnvironmentSession, Session, SessionOptions
 from ..store.execute import WorkerId
 from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import SPARE, Capacity, Turns, find_slow_surplus
@@ -231,7 +231,7 @@ class Feed:
     def _new_claimer(self) -> Claimer:
         worker, settings = self._worker, self._settings
         context = ClaimContext(
-            session=self._new_session("claim"),
+            session=self._new_claim_session(),
             worker_id=worker.id,
             settings=settings,
             options=worker.options,
@@ -253,6 +253,10 @@ class Feed:
             start=self._start_jobs,
             on_empty=partial(worker.on_empty, self) if worker.options.until_empty else None,
         )
+
+    def _new_claim_session(self) -> Session:
+        # Only claims are refused: after a rename, running jobs must still record their outcomes.
+        return EnvironmentSession(self._settings, f"pgjobs claim {self._worker.id}")
 
     def _new_session(
         self, purpose: str, longest_response: timedelta | None = None, *, listens: bool = False

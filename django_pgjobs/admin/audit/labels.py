@@ -18,6 +18,7 @@ from ...states import JobStatus
 _IDS_SHOWN: Final = 3
 
 _LABELS: Final = {
+    "adopt copy": gettext_lazy("adopted a copy of the database"),
     "cancel jobs": gettext_lazy("cancelled jobs"),
     "change limit": gettext_lazy("changed limit"),
     "change priority": gettext_lazy("changed the priority of jobs"),
@@ -25,6 +26,7 @@ _LABELS: Final = {
     "change quota": gettext_lazy("changed quota"),
     "change schedule": gettext_lazy("changed schedule"),
     "change tenant": gettext_lazy("changed tenant"),
+    "clear environment": gettext_lazy("removed the mark of environment"),
     "clone job": gettext_lazy("cloned job"),
     "close breaker": gettext_lazy("closed breaker"),
     "delete quota": gettext_lazy("deleted quota"),
@@ -36,6 +38,7 @@ _LABELS: Final = {
     "erase traces": gettext_lazy("erased personal data outside jobs"),
     "force stop job": gettext_lazy("force stopped job"),
     "hold tenant": gettext_lazy("put a hold on tenant"),
+    "mark environment": gettext_lazy("marked the database with environment"),
     "move jobs": gettext_lazy("moved jobs"),
     "move tenant": gettext_lazy("moved a tenant to this shard:"),
     "mute error": gettext_lazy("muted error"),

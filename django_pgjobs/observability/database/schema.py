@@ -1,4 +1,4 @@
-"""Startup checks for unapplied migrations, shadowed names, shard numbers and hidden rows."""
+"""Startup checks of migrations, shadowed names, shard numbers, hidden rows and environments."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from ...administration.access.visibility import hidden_tables
 from ...conf import get_settings, get_shards
 from ...migrations._names import REMEDY, find_hiding
 from ...migrations._sql import created_names
+from ...store.environment import explain_foreign
 from ...store.migrations import ThreadSafeLoader
 from ...store.outages import is_unavailable, outages_as_operational
 from ...store.shards.ids import read_shard_number
@@ -40,7 +41,7 @@ def explain_unusable(alias: str) -> str | None:
             "that it cannot see would silently never run. Give its role a policy that covers all "
             "rows; manage.py pgjobs_roles prints one."
         )
-    return None
+    return explain_foreign(connection, alias, get_settings().environment)
 
 
 def explain_misnumbered(alias: str) -> str | None:

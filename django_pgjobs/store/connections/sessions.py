@@ -18,6 +18,7 @@ from psycopg.pq.abc import PGconn
 
 from ...adapters.psycopg import take_libpq
 from ...conf import PgJobsSettings, get_shards
+from ..environment import explain_foreign
 from ..outages import LOST_STATE, is_unavailable
 from .backends import open_through_backend
 from .bounded import BoundedConnection
@@ -145,7 +146,7 @@ class Session:
             psycopg.OperationalError: the server cannot be reached.
         """
         if self._connection is None or self._connection.closed:
-            self._connection = connect(self.alias, self._purpose, self._options)
+            self._connection = self._connect()
             track(self._connection)
         return self._connection
 
@@ -171,6 +172,32 @@ class Session:
             connection, self._connection = self._connection, None
             if connection is not None:
                 connection.close()
+
+    def _connect(self) -> BoundedConnection:
+        return connect(self.alias, self._purpose, self._options)
+
+
+class EnvironmentSession(Session):
+    """A session that starts work, and so treats another environment's database as unreachable.
+
+    The check at startup misses a database that was down then, or is later replaced by a copy.
+    """
+
+    def __init__(self, settings: PgJobsSettings, purpose: str) -> None:
+        super().__init__(settings.database, purpose, SessionOptions.from_settings(settings))
+        self._environment = settings.environment
+
+    def _connect(self) -> BoundedConnection:
+        connection = super()._connect()
+        try:
+            problem = explain_foreign(connection, self.alias, self._environment)
+        except BaseException:
+            connection.close()
+            raise
+        if problem:
+            connection.close()
+            raise psycopg.OperationalError(problem)
+        return connection
 
 
 def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> BoundedConnection:

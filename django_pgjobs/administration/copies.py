@@ -1,0 +1,144 @@
+"""Adopt a copy of another environment's database, so that none of the copied work runs.
+
+Jobs are cancelled and schedules paused, not deleted, so an operator who has picked the wrong
+database can redrive and resume them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import datetime
+from time import monotonic, sleep
+from typing import Final
+
+from django.db import connections, transaction
+from django.db.models.functions import Now
+
+from ..conf import get_connection, get_settings
+from ..exceptions import OperationError
+from ..models import BulkAct, CronSchedule, JobWorker
+from ..models.internal import AlertState
+from ..models.workers import is_unresponsive
+from ..shards import on_shard
+from ..store.environment import cancel_copied_jobs, read_environment
+from ..terminal import note_progress
+from .access.actors import name_of
+from .access.audit import record
+from .access.system_actors import SystemActor
+from .access.visibility import require_all_rows
+from .environment import change_mark
+from .operations.selection import BATCH
+
+_REASON: Final = "Copied from another environment."
+
+#: Seconds between two readings of the heartbeats.
+_PAUSE: Final = 0.2
+
+
+@dataclass(slots=True)
+class Adoption:
+    """What adopting a copy has changed, on all of its shards."""
+
+    cancelled_jobs: int = 0
+    paused_schedules: int = 0
+    stopped_bulk_actions: int = 0
+
+
+def require_copy(aliases: Sequence[str]) -> None:
+    """Check that nothing shows one of these shards to be a live site's database.
+
+    Raises:
+        OperationError: one has this site's mark or a running worker, or may hide rows.
+    """
+    environment = get_settings().environment
+    for alias in aliases:
+        require_all_rows(alias)
+        if environment and read_environment(connections[alias]) == environment:
+            raise OperationError(
+                f"Database {alias!r} already belongs to this environment, {environment!r}. "
+                "Nothing was changed. If it is a copy, give this site its own "
+                "PGJOBS['ENVIRONMENT']. If the original had no mark, and migrate has marked the "
+                "copy, run manage.py pgjobs_environment --clear first."
+            )
+    for alias in aliases:
+        if worker_id := _find_running_worker(alias):
+            raise OperationError(
+                f"Worker {worker_id} is running on database {alias!r}. Nothing was changed. "
+                "Check that DATABASES points to the copy, and stop the copy's workers."
+            )
+
+
+def adopt_copy(actor: SystemActor, aliases: Sequence[str]) -> Adoption:
+    """End the copied work on these shards, and mark them as this environment's.
+
+    Raises:
+        OperationError: see ``require_copy``.
+    """
+    require_copy(aliases)
+    adoption = Adoption()
+    # No shard commits until all are done, so that the command can be repeated after an error.
+    with ExitStack() as transactions:
+        for alias in aliases:
+            transactions.enter_context(transaction.atomic(using=alias))
+            with on_shard(alias):
+                _adopt_shard(actor, adoption)
+    return adoption
+
+
+def _find_running_worker(alias: str) -> str | None:
+    """Wait for a new heartbeat, since a fresh copy also has the original's recent ones."""
+    deadline = monotonic() + get_settings().unresponsive_after.total_seconds()
+    first = _read_heartbeats(alias)
+    latest = first
+    while latest and monotonic() < deadline:
+        note_progress("Checking for running workers")
+        sleep(_PAUSE)
+        latest = _read_heartbeats(alias)
+        for worker_id, heartbeat_at in latest.items():
+            if heartbeat_at != first.get(worker_id):
+                return worker_id
+    return None
+
+
+def _read_heartbeats(alias: str) -> dict[str, datetime]:
+    responsive = JobWorker.objects.using(alias).exclude(is_unresponsive())
+    return dict(responsive.values_list("worker_id", "heartbeat_at"))
+
+
+def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
+    # The sources of new jobs come first, in case maintenance is running.
+    paused = _pause_schedules()
+    unfinished = BulkAct.objects.filter(ended_at=None)
+    stopped = unfinished.update(ended_at=Now(), stopped={"by": name_of(actor)})
+    cancelled = _cancel_jobs()
+    # Otherwise the copy would send the original's alerts, and report its workers as lost.
+    AlertState.objects.all().delete()
+    JobWorker.objects.all().delete()
+    record(actor, "adopt copy", count=cancelled, details={"paused_schedules": paused})
+    change_mark(actor, get_settings().environment)
+    adoption.cancelled_jobs += cancelled
+    adoption.paused_schedules += len(paused)
+    adoption.stopped_bulk_actions += stopped
+
+
+def _pause_schedules() -> list[int]:
+    """Pause the stored schedules and return their ids. Restart those that the code declares."""
+    # A declared schedule is this site's own, but the times that it has missed are not.
+    CronSchedule.objects.update(active_since=Now(), next_run_at=None, queued_slot_at=None)
+    stored = CronSchedule.objects.filter(owner="", enabled=True)
+    ids = list(stored.values_list("pk", flat=True))
+    stored.update(enabled=False)
+    return ids
+
+
+def _cancel_jobs() -> int:
+    connection = get_connection()
+    count = 0
+    after_id = 0
+    while ids := cancel_copied_jobs(connection, after_id=after_id, limit=BATCH, reason=_REASON):
+        count += len(ids)
+        after_id = max(ids)
+        note_progress("Cancelling jobs", count)
+    return count

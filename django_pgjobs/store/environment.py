@@ -1,0 +1,44 @@
+"""The mark that says which environment a database's jobs belong to.
+
+A restore, a failover and a staging copy all keep the mark. They differ only in the settings of the
+processes that use them.
+"""
+
+from __future__ import annotations
+
+from .execute import Executor, JobId, fetch_value, fetch_values
+
+
+def explain_foreign(connection: Executor, alias: str, environment: str) -> str | None:
+    """Return why a process of ``environment`` must not run these jobs, or None if it may."""
+    # A site that doesn't use the setting needs no new privilege.
+    if not environment and not may_read_environment(connection):
+        return None
+    mark = read_environment(connection)
+    if mark in {"", environment}:
+        return None
+    setting = repr(environment) if environment else "not set"
+    return (
+        f"Database {alias!r} belongs to the environment {mark!r}, but PGJOBS['ENVIRONMENT'] is "
+        f"{setting}. If it is this site's own database, correct the setting, or change the mark "
+        "with manage.py pgjobs_environment. If it is a copy, cancel the copied jobs with "
+        "manage.py pgjobs_adopt_copy."
+    )
+
+
+def may_read_environment(connection: Executor) -> bool:
+    """Return whether the table of the mark exists, and this role may read it."""
+    return bool(fetch_value(connection, "observe/may_read_environment", {}))
+
+
+def read_environment(connection: Executor) -> str:
+    """Return the name that the database is marked with, or an empty string."""
+    return str(fetch_value(connection, "observe/read_environment", {}))
+
+
+def cancel_copied_jobs(
+    connection: Executor, *, after_id: int, limit: int, reason: str
+) -> list[JobId]:
+    """Cancel a batch of unfinished jobs without their hooks, and return their ids."""
+    params = {"after_id": after_id, "limit": limit, "reason": reason}
+    return fetch_values(connection, "administer/cancel_copied_jobs", params)
