@@ -20,6 +20,7 @@ from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
+from .adapters.pickles import unpickled_with_defaults
 from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .parsing import Duration, parse_duration, parse_id
@@ -47,6 +48,7 @@ _STREAM_HEADERS: Final = {
 }
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class ShownProgress:
     """The public progress of a job or batch. It never includes arguments, results or errors.

@@ -9,17 +9,19 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
-#: Private modules that were at the top level, or define a public class. A path in the API
-#: reference gets a file instead, so that type checkers find it.
+#: Private modules that were at the top level, or define a public or pickled name. A path in the
+#: API reference gets a file instead, so that type checkers find it.
 MOVED: Final = {
     f"django_pgjobs.{old}": f"django_pgjobs.{new}"
     for old, new in {
         "celery_worker": "celery.worker",
         "compat": "adapters.compat",
+        "definitions.tenants": "parsing.tenants",
         "gate_names": "schema.gate_names",
         "job_columns": "schema.job_columns",
         "job_data": "schema.job_data",
         "producer.enqueued": "producer.handles.enqueued",
+        "producer.job_states": "producer.handles.job_states",
         "producer.output": "producer.handles.output",
         "producer.step_states": "producer.handles.step_states",
         "schedule_policies": "policies",

@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from django.core.serializers.json import DjangoJSONEncoder
 
+from ..adapters.pickles import unpickled_with_defaults
+
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"
 
@@ -19,6 +21,7 @@ class _Encoder(DjangoJSONEncoder):
         return sorted(o, key=self.encode) if isinstance(o, set | frozenset) else super().default(o)
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
     """An event to deliver to a target.

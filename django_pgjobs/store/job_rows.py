@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
 
+from ..adapters.pickles import pickled_without_defaults, unpickled_with_defaults
 from ..schema.job_columns import ENQUEUED, LINKED, fields_of
 from .execute import FenceToken, JobId
 from .gates.dependencies import Dependency
@@ -55,6 +56,8 @@ class KeyPolicy:
 
 
 # Not frozen: that doubles the construction time, and a bulk insert makes thousands.
+@pickled_without_defaults
+@unpickled_with_defaults
 @dataclass(slots=True)
 class NewJob:
     """A job that is about to be written: validated and encoded."""

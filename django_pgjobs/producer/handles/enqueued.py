@@ -17,6 +17,7 @@ from asgiref.sync import sync_to_async
 from django.apps import apps
 from django.db import connections
 
+from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
 from ...definitions.attempts.results import read_result
@@ -66,6 +67,7 @@ class _StateCache:
 
 
 # Not frozen: that would make each enqueue slower.
+@pickled_from("django_pgjobs")
 @dataclass(slots=True, unsafe_hash=True)
 class EnqueuedJob(_StateCache, BaseEnqueuedJob):
     """A handle for a job, as an enqueue or ``get_job`` returns it.
@@ -336,6 +338,7 @@ def _handle_with(job_id: int, state: JobState) -> EnqueuedJob:
     return job
 
 
+@pickled_from("django_pgjobs")
 @dataclass(frozen=True, slots=True)
 class Batch:
     """A handle for a batch: jobs that other jobs can wait for together.

@@ -12,6 +12,7 @@ from typing import Any, Final
 from django.db import connections
 from django.db.models import QuerySet
 
+from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.attempts.results import read_result
@@ -27,6 +28,7 @@ from .polling import read_job
 _BATCH_SIZE: Final = 1000
 
 
+@pickled_from("django_pgjobs.producer.enqueued")
 @dataclass(frozen=True, slots=True)
 class JobState:
     """A snapshot of a job. Without ``has_details``, it lacks the progress, result and error."""

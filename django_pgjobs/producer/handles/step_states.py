@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
+from ...adapters.pickles import pickled_from
 from ...conf import get_connection
 from ...definitions.steps.values import Owner
 from ...shards import on_shard_of
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from ...models.steps import JobStep
 
 
+@pickled_from("django_pgjobs")
 @dataclass(frozen=True, slots=True)
 class StepState:
     """A step or a wait of a workflow.

@@ -1,0 +1,93 @@
+"""Class decorators that let one release load another's pickles, as from a cache in a deploy.
+
+They go above ``@dataclass``, which overwrites a class's own ``__setstate__`` before Python 3.11.4.
+The pickles name nothing in this module, because older releases don't have it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import MISSING, dataclass, fields
+from functools import partial
+from pkgutil import resolve_name
+from typing import Any, TypeVar
+
+C = TypeVar("C", bound=type[Any])
+
+
+@dataclass(frozen=True)
+class _Import:
+    """Is unpickled as the object at ``path``."""
+
+    path: str
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return resolve_name, (self.path,)
+
+
+@dataclass(frozen=True)
+class _Allocator:
+    """Creates an empty instance of the class at ``path``. ``copy`` calls it without pickling."""
+
+    path: str
+
+    def __call__(self) -> object:
+        return object.__new__(resolve_name(self.path))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial, (object.__new__, _Import(self.path))
+
+
+def pickled_from(module: str) -> Callable[[C], C]:
+    """Make pickles import a class from ``module``, which has it in other releases too.
+
+    Changing its ``__module__`` instead would hide its source and its annotations from tools.
+    """
+
+    def decorate(cls: C) -> C:
+        def reduce(self: object, protocol: int) -> str | tuple[Any, ...]:
+            if type(self) is not cls:
+                return object.__reduce_ex__(self, protocol)
+            return _Allocator(f"{module}:{cls.__name__}"), (), self.__getstate__()
+
+        cls.__reduce_ex__ = reduce
+        return cls
+
+    return decorate
+
+
+def unpickled_with_defaults(cls: C) -> C:
+    """Give the fields that a pickle lacks their defaults, and ignore those that the class lacks.
+
+    For dataclasses with slots. A frozen one is pickled by position, so its new fields go last.
+    """
+
+    def restore(self: Any, state: list[Any] | tuple[None, dict[str, Any]]) -> None:
+        names = [field.name for field in fields(self)]
+        values = dict(zip(names, state, strict=False)) if isinstance(state, list) else state[1]
+        for field in fields(self):
+            object.__setattr__(self, field.name, values.get(field.name, field.default))
+
+    cls.__setstate__ = restore
+    return cls
+
+
+def pickled_without_defaults(cls: C) -> C:
+    """Pickle a dataclass as a call with the fields that were set, so that new ones are left out.
+
+    For mutable dataclasses with slots, which refuse a pickle that names an unknown field.
+    """
+
+    def reduce(self: Any) -> tuple[Any, ...]:
+        required = []
+        changed = {}
+        for field in fields(self):
+            value = getattr(self, field.name)
+            if field.default is MISSING:
+                required.append(value)
+            if value != field.default:
+                changed[field.name] = value
+        return type(self), tuple(required), (None, changed)
+
+    cls.__reduce__ = reduce
+    return cls
