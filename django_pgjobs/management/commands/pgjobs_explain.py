@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict
-from typing import Any
+from typing import Any, Final
 
 from django.core.management.base import CommandError
 
@@ -18,6 +18,9 @@ from ...store.monitoring.explain import psql_scripts
 from ..names import check_queues
 from ..output import as_json
 from ..shard_command import ShardCommand
+
+#: Statements by the names that they had in a release.
+_RENAMED: Final = {"list_fronts": "list_next_jobs"}
 
 
 class Command(ShardCommand):
@@ -60,6 +63,7 @@ class Command(ShardCommand):
             )
 
     def _print(self, name: str) -> None:
+        name = _RENAMED.get(name, name)
         statements = psql_scripts()
         if name not in statements:
             raise CommandError(f"There is no statement {name!r}. {suggest(name, statements)}")
