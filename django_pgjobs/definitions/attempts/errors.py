@@ -37,9 +37,10 @@ BETWEEN: Final = tuple(
 )
 
 _DIGITS: Final = 16
+_VARIANT_DIGITS: Final = 6
 
 #: A fingerprint that ends in an HTTP status code.
-_WITH_STATUS: Final = re.compile(r"(?:[0-9a-f]{16}|[0-9a-f]{22})([345][0-9]{2})")
+_WITH_STATUS: Final = re.compile(r"[0-9a-f]{16}(?:[0-9a-f]{6}){0,2}([345][0-9]{2})")
 
 _UNSUCCESSFUL: Final = range(300, 600)
 
@@ -101,8 +102,8 @@ def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
 
-    It has 16 digits, and six more for ``job_name`` or a class with digits, like ``Http404``. An
-    HTTP error's status code comes last. So it begins with what older releases stored and muted.
+    It has 16 digits, six more for a class with digits, like ``Http404``, and six for ``job_name``.
+    An HTTP error's status code comes last. So it contains what older releases stored and muted.
     """
     every = traceback.extract_tb(error.__traceback__)
     frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
@@ -111,13 +112,14 @@ def fingerprint_of(error: BaseException, job_name: str = "") -> str:
     kind = class_path(error)
     text = "\n".join([kind, *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    variant = _hash(kind + job_name)[:6] if job_name or _VARYING.search(kind) else ""
-    return _hash(text)[:_DIGITS] + variant + _http_status_of(error)
+    of_class = _hash(kind)[:_VARIANT_DIGITS] if _VARYING.search(kind) else ""
+    of_job = _hash(kind + job_name)[:_VARIANT_DIGITS] if job_name else ""
+    return _hash(text)[:_DIGITS] + of_class + of_job + _http_status_of(error)
 
 
 def fingerprint_of_refusal(error_class: str, job_name: str) -> str:
     """Return the fingerprint of an attempt that a worker requeued because it couldn't run it."""
-    return NEEDS_NEWER_CODE + _hash(error_class + job_name)[:6]
+    return NEEDS_NEWER_CODE + _hash(error_class + job_name)[:_VARIANT_DIGITS]
 
 
 def was_refused(fingerprint: str | None) -> bool:
@@ -143,8 +145,13 @@ def http_status_in(fingerprint: str) -> str:
 
 def families_of(fingerprint: str) -> list[str]:
     """Return a fingerprint, and then the broader ones that older releases gave its error."""
-    status, stem = http_status_in(fingerprint), fingerprint[:_DIGITS]
-    return [*dict.fromkeys([fingerprint, fingerprint.removesuffix(status), stem + status, stem])]
+    status = http_status_in(fingerprint)
+    stem = fingerprint[:_DIGITS]
+    variants = fingerprint.removesuffix(status)[_DIGITS:]
+    families = []
+    for variant in (variants, variants[-_VARIANT_DIGITS:], variants[:_VARIANT_DIGITS], ""):
+        families += [stem + variant + status, stem + variant]
+    return list(dict.fromkeys(families))
 
 
 def _hash(text: str) -> str:
