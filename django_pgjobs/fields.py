@@ -111,6 +111,19 @@ class TenantIdField(TenantBase):
         return name, "django.db.models.BigIntegerField", args, kwargs
 
 
+def tenant_id_field(*args: Any, **kwargs: Any) -> TenantBase:
+    """Return a plain ``BigIntegerField`` that converts tenants as a ``TenantIdField`` does.
+
+    Libraries such as model-bakery look a field up by its exact class, and refuse a subclass.
+    """
+    field = TenantBase(*args, **kwargs)
+    converter = TenantIdField(name="tenant_id")
+    vars(field).update(
+        descriptor_class=converter.descriptor_class, get_prep_value=converter.get_prep_value
+    )
+    return field
+
+
 class VerbatimField(TextBase):
     """Text that ``dumpdata`` quotes, because XML strips whitespace and has no control codes."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.db import models
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import IntervalField, TenantIdField
+from ..fields import IntervalField, tenant_id_field
 from .maintained import MaintainedModel
 from .manager import AliasManager
 
@@ -50,7 +50,7 @@ class QueueConfig(models.Model):
 class TenantConfig(models.Model):
     """A tenant's concurrency limit, enqueue limit and fair share. The row is optional."""
 
-    tenant_id = TenantIdField(_("tenant"), primary_key=True)
+    tenant_id = tenant_id_field(_("tenant"), primary_key=True)
     max_concurrent_jobs = models.IntegerField(
         _("max concurrent jobs"), null=True, blank=True, help_text=_("Empty for no limit.")
     )
@@ -88,7 +88,7 @@ class Quota(MaintainedModel):
     """
 
     id = models.BigAutoField(primary_key=True)
-    tenant_id = TenantIdField(
+    tenant_id = tenant_id_field(
         _("tenant"), null=True, blank=True, help_text=_("Empty for all tenants together.")
     )
     queue_name = models.TextField(

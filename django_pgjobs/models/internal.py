@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from django.db import models
 
-from ..fields import JobStatusField, TenantIdField, TextListField, VerbatimField
+from ..fields import JobStatusField, TextListField, VerbatimField, tenant_id_field
 from .manager import AliasManager
 
 
@@ -37,7 +37,7 @@ class ClaimFloor(InternalModel):
     generation = models.BigIntegerField()
     epoch = models.BigIntegerField()
     queue_name = models.TextField()
-    tenant_id = TenantIdField()
+    tenant_id = tenant_id_field()
     claim_order = models.BigIntegerField()
     job_id = models.BigIntegerField()
 
@@ -57,7 +57,7 @@ class MutedError(InternalModel):
 
 
 class TenantHold(InternalModel):
-    tenant_id = TenantIdField(primary_key=True)
+    tenant_id = tenant_id_field(primary_key=True)
     held_at = models.DateTimeField()
     had_config = models.BooleanField()
     max_concurrent_jobs = models.IntegerField(null=True)
@@ -212,7 +212,7 @@ class Reservation(InternalModel):
 
 class JobKey(InternalModel):
     pk = models.CompositePrimaryKey("tenant_id", "job_name", "idempotency_key")
-    tenant_id = TenantIdField()
+    tenant_id = tenant_id_field()
     job_name = models.TextField()
     idempotency_key = models.TextField()
     job_id = models.BigIntegerField()
@@ -294,7 +294,7 @@ class MaintenanceLeader(InternalModel):
 class OutputPiece(InternalModel):
     pk = models.CompositePrimaryKey("job_id", "claim", "number")
     job_id = models.BigIntegerField()
-    tenant_id = TenantIdField()
+    tenant_id = tenant_id_field()
     claim = models.IntegerField()
     number = models.IntegerField()
     step = models.IntegerField()

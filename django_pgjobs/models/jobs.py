@@ -11,7 +11,7 @@ from django.db import models
 from django.db.models.expressions import RawSQL
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import ComputedField, InstantField, JobStatusField, TenantIdField
+from ..fields import ComputedField, InstantField, JobStatusField, tenant_id_field
 from ..parsing.tenants import Tenant
 from ..states import WAITING, JobStatus, Outcome
 from .manager import AliasManager
@@ -73,7 +73,7 @@ class BaseJob(models.Model):
     """The columns that unfinished and finished jobs have in common."""
 
     id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
-    tenant_id = TenantIdField(_("tenant"), default=0, help_text=_("0 means no tenant."))
+    tenant_id = tenant_id_field(_("tenant"), default=0, help_text=_("0 means no tenant."))
     job_name = models.TextField(_("job"))
     queue_name = models.TextField(_("queue"), default="default")
     priority = models.SmallIntegerField(_("priority"), default=0)
@@ -193,7 +193,7 @@ class JobAttempt(models.Model):
 
     fence_token = models.BigIntegerField(_("fence token"), primary_key=True)
     job_id = models.BigIntegerField(_("job id"))
-    tenant_id = TenantIdField(_("tenant"))
+    tenant_id = tenant_id_field(_("tenant"))
     claim = models.IntegerField(_("claim"))
     generation = models.IntegerField(_("generation"))
     attempt = models.IntegerField(_("attempt"))

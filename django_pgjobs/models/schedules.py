@@ -8,7 +8,7 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import IntervalField, TenantIdField
+from ..fields import IntervalField, tenant_id_field
 from ..policies import CatchUp, Overlap
 from .maintained import MaintainedModel
 from .manager import AliasManager
@@ -26,7 +26,7 @@ class CronSchedule(MaintainedModel):
     job_name = models.TextField(_("job"))
     cron_expression = models.TextField(_("cron expression"))
     timezone = models.TextField(_("time zone"), default="UTC")
-    tenant_id = TenantIdField(_("tenant"), default=0, help_text=_("0 for none."))
+    tenant_id = tenant_id_field(_("tenant"), default=0, help_text=_("0 for none."))
     queue_name = models.TextField(
         _("queue"), default="", blank=True, help_text=_("Defaults to the job's setting.")
     )

@@ -9,7 +9,7 @@ from django.db.models import Case, OuterRef, Q, QuerySet, Subquery, Value, When
 from django.db.models.lookups import IsNull
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import InstantField, TenantIdField
+from ..fields import InstantField, tenant_id_field
 from ..states import JobStatus
 from .internal import InternalModel
 from .jobs import ActiveJob
@@ -21,7 +21,7 @@ class JobStep(InternalModel):
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
-    tenant_id = TenantIdField()
+    tenant_id = tenant_id_field()
     started_at = InstantField()
     finished_at = InstantField(null=True)
     deadline = InstantField(null=True)
@@ -47,7 +47,7 @@ class JobMessage(InternalModel):
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
-    tenant_id = TenantIdField()
+    tenant_id = tenant_id_field()
     sent_at = InstantField()
     is_new = models.BooleanField()
     name = models.TextField()

@@ -26,7 +26,6 @@ from ...administration.access.audit import audit_origin, record
 from ...administration.access.tenants import is_own, tenants_of, within
 from ...conf import get_settings
 from ...definitions.definition import is_text
-from ...fields import TenantIdField
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from .fields import IntegerField, TenantIdInput
@@ -97,7 +96,6 @@ class GuardedAdmin(Admin):
         models.TextField: {"widget": AdminTextInputWidget},
         models.IntegerField: {"form_class": IntegerField},
         models.BigIntegerField: {"form_class": IntegerField},
-        TenantIdField: {"form_class": TenantIdInput, "widget": AdminTextInputWidget},
     }
 
     #: Lookups that the URL may contain in addition to those of the page's filters.
@@ -117,6 +115,14 @@ class GuardedAdmin(Admin):
             )
             for one in self.get_urls()
         ]
+
+    def formfield_for_dbfield(
+        self, db_field: models.Field[Any, Any], request: HttpRequest, **kwargs: Any
+    ) -> forms.Field | None:
+        """Let a tenant be entered by its id or its UUID."""
+        if db_field.name == "tenant_id":
+            kwargs = {"form_class": TenantIdInput, "widget": AdminTextInputWidget, **kwargs}
+        return super().formfield_for_dbfield(db_field, request, **kwargs)
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
         """Return the rows of the tenants that the user is limited to."""
