@@ -12,6 +12,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
+from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob, handle_of
 from ..inserting import insert_jobs
 from .former_names import find_renamed
@@ -54,6 +55,7 @@ def _attempt(
     released += gone
     if gone or len(holders) < len(jobs):
         raise ContendedKeyError
+    warn_if_run_skipped(jobs, holders)
     found = {
         one.position - 1: EnqueuedJob(one.job_id, jobs[one.position - 1].job_name, created=False)
         for one in holders
