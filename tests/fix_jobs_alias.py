@@ -9,7 +9,7 @@ import pytest
 from django.db import connections
 from psycopg import conninfo as conninfos
 
-from .fix_database import database
+from tests.fix_database import database
 
 
 @pytest.fixture

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.test_apps import JOBS, SETTINGS, SHOW, run  # noqa: F401
+from tests.projects import JOBS, SETTINGS, SHOW, run
+
+__all__ = ["run"]
 
 pytestmark = pytest.mark.process
 
@@ -26,7 +28,7 @@ APPS = """
 
 
 @pytest.fixture
-def start(run):  # noqa: F811
+def start(run):
     """Return a function that starts Django, and lists what ran, each time that it began."""
 
     def start(signals, jobs, program=SHOW, settings="", **others):

@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from . import factories
-from .invariants import check_invariants, invariants, make_ledger
+from tests import factories
+from tests.invariants import check_invariants, invariants, make_ledger
 
 MINUTE = timedelta(minutes=1)
 

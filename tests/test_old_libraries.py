@@ -10,7 +10,9 @@ from importlib.metadata import distributions
 import pytest
 from packaging.version import Version
 
-from tests.test_apps import JOBS, SETTINGS, run  # noqa: F401
+from tests.projects import JOBS, SETTINGS, run
+
+__all__ = ["run"]
 
 pytestmark = [pytest.mark.process, pytest.mark.essential]
 
@@ -35,12 +37,12 @@ def older(name, version):
 
 
 @older("django-tasks", "0.12")
-def test_another_tasks_backend_is_left_alone(run):  # noqa: F811
+def test_another_tasks_backend_is_left_alone(run):
     assert run(START, OTHER_BACKEND, jobs=JOBS) == ["shop.jobs.send"]
 
 
 @older("django-tasks", "0.12")
-def test_our_tasks_backend_names_the_version_that_it_needs(run):  # noqa: F811
+def test_our_tasks_backend_names_the_version_that_it_needs(run):
     program = """
     from django.core.exceptions import ImproperlyConfigured
     from django_tasks import task
@@ -54,14 +56,14 @@ def test_our_tasks_backend_names_the_version_that_it_needs(run):  # noqa: F811
 
 
 @older("celery", "5.3")
-def test_a_celery_app_with_a_broker_is_left_alone(run):  # noqa: F811
+def test_a_celery_app_with_a_broker_is_left_alone(run):
     app = "from celery import Celery; app = Celery(broker='memory://')"
 
     assert run(START, f"{SETTINGS}    del TASKS", package=app, jobs=JOBS) == ["shop.jobs.send"]
 
 
 @older("sentry-sdk", "2")
-def test_a_deployment_check_says_that_the_sentry_integration_is_off(run):  # noqa: F811
+def test_a_deployment_check_says_that_the_sentry_integration_is_off(run):
     program = START.replace("run_checks()", "run_checks(include_deployment_checks=True)")
 
     assert "pgjobs.W009" in run(program, package="import sentry_sdk")

@@ -10,7 +10,7 @@ from django.db import connections, router
 from django_pgjobs import ChunkedJob
 from django_pgjobs.checks import check_replicas
 from django_pgjobs.testing import run_jobs
-from tests.test_routers import OURS, ReadsFromReplica
+from tests.routers import OURS, ReadsFromReplica
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -10,21 +10,13 @@ from django.db import connections, router
 from django_pgjobs.models import ActiveJob, CronSchedule, JobAttempt, QueueConfig
 from django_pgjobs.routers import PgJobsRouter
 from tests import factories
-
-OURS = "django_pgjobs.routers.PgJobsRouter"
-
-
-class ReadsFromReplica:
-    """Sends every read to an alias that does not exist: no read of ours may go there."""
-
-    def db_for_read(self, model, **hints):
-        return "replica"
+from tests.routers import OURS
 
 
 @pytest.mark.parametrize("model", [ActiveJob, JobAttempt, CronSchedule])
 def test_our_models_are_read_and_written_where_the_jobs_are(settings, model):
     settings.PGJOBS = {"DATABASE": "jobs"}
-    settings.DATABASE_ROUTERS = [OURS, f"{__name__}.ReadsFromReplica"]
+    settings.DATABASE_ROUTERS = [OURS, "tests.routers.ReadsFromReplica"]
 
     assert router.db_for_read(model) == "jobs"
     assert router.db_for_write(model) == "jobs"
@@ -32,7 +24,7 @@ def test_our_models_are_read_and_written_where_the_jobs_are(settings, model):
 
 def test_models_of_other_apps_are_not_routed(settings):
     settings.PGJOBS = {"DATABASE": "jobs"}
-    settings.DATABASE_ROUTERS = [OURS, f"{__name__}.ReadsFromReplica"]
+    settings.DATABASE_ROUTERS = [OURS, "tests.routers.ReadsFromReplica"]
 
     assert router.db_for_read(Group) == "replica"
     assert router.db_for_write(Group) == "default"
@@ -57,7 +49,7 @@ def test_without_a_second_database_nothing_changes(settings):
 
 
 def test_reads_of_jobs_do_not_go_to_a_replica_even_without_our_router(jobs_alias, settings):
-    settings.DATABASE_ROUTERS = [f"{__name__}.ReadsFromReplica"]
+    settings.DATABASE_ROUTERS = ["tests.routers.ReadsFromReplica"]
 
     assert ActiveJob.objects.count() == ActiveJob.objects.pending().count() == 0
 

@@ -30,7 +30,7 @@ from django_pgjobs.worker.pools.pool import Routing
 from django_pgjobs.worker.pools.process_runner import ProcessOptions, ProcessRunner
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.app.jobs import noop
-from tests.worker.test_execution import attempt_of
+from tests.worker.attempts import attempt_of
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("declare")]
 

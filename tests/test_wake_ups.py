@@ -27,7 +27,7 @@ from django_pgjobs.states import JobStatus, Outcome
 from tests import factories
 from tests.app.jobs import noop
 from tests.docs.blocks import DOCS, rows
-from tests.producer.test_waking import add_worker, notified
+from tests.producer.notifications import add_worker, notified
 from tests.store import calls
 
 PAST = timedelta(seconds=-1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.acceptance.test_hosts_process import Project, thorough
+from tests.acceptance.hosts import Project, thorough
 
 pytestmark = [pytest.mark.slow, pytest.mark.process]
 

@@ -14,7 +14,7 @@ from tests.acceptance.reuse_jobs import (
     session_of_process,
     session_of_thread,
 )
-from tests.acceptance.test_pool_process import result_of
+from tests.acceptance.workers import result_of
 from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process

@@ -8,6 +8,7 @@ import signal
 import pytest
 
 from tests.acceptance.jobs import gated_in_transaction, quick
+from tests.acceptance.workers import PURPOSES, STANDBY
 from tests.fix_database import url_of
 from tests.fix_workers import running_processes, wait_until
 
@@ -15,11 +16,6 @@ pytestmark = pytest.mark.process
 
 COUNT = "SELECT count(*) FROM pg_stat_activity WHERE usename = %s"
 
-PURPOSES = """
-    SELECT array_agg(purpose ORDER BY purpose)
-    FROM pg_stat_activity, split_part(application_name, ' ', 2) AS purpose WHERE usename = %s
-"""
-STANDBY = ["claim", "finish", "listen"]
 
 LONG_LEASES = {"LEASE_DURATION": 900.0}
 

@@ -10,8 +10,8 @@ import pytest
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from tests import factories
+from tests.acceptance.workers import kill_and_reap, wait_for_heartbeats
 from tests.fix_workers import wait_until
-from tests.store import calls
 
 pytestmark = pytest.mark.process
 
@@ -25,23 +25,6 @@ def _jobs(processes):
 
 def enqueue(name, **arguments):
     return factories.pending_job(job_name=name, payload=arguments, max_attempts=2)
-
-
-def wait_for_heartbeats(count=2):
-    """Wait for heartbeats. The first may have begun before this call."""
-    for _ in range(count):
-        newer = JobWorker.objects.filter(heartbeat_at__gt=factories.server_now())
-        wait_until(newer.exists, "the next heartbeat")
-
-
-def kill_and_reap(processes, worker):
-    worker.kill()
-
-    def reap():
-        ActiveJob.objects.filter(status="running").update(lease_expires=factories.server_now())
-        return calls.reap(processes.connection)
-
-    wait_until(reap, "the job is reaped")
 
 
 @pytest.mark.slow

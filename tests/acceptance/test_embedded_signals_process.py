@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from tests.acceptance.jobs import gated
-from tests.acceptance.test_embedded_process import GUNICORN, WEB, serving
+from tests.acceptance.web_servers import GUNICORN, WEB, serving
 from tests.fix_workers import wait_until
 
 pytestmark = [pytest.mark.process, pytest.mark.thorough]

@@ -14,7 +14,7 @@ from tests.acceptance.fork_jobs import (
     die_before_receiver,
     leave_child,
 )
-from tests.acceptance.test_pool_process import is_gone, result_of
+from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process

@@ -28,6 +28,7 @@ from tests.acceptance.jobs import (
     until_cancelled_apart,
     until_stopping,
 )
+from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process
@@ -46,18 +47,6 @@ def attempts_of(processes, job_id):
 
 def traceback_of(processes, job_id):
     return processes.value("SELECT traceback FROM job_attempts WHERE job_id = %s", job_id)
-
-
-def result_of(processes, job_id):
-    return processes.value("SELECT result FROM jobs_completed WHERE id = %s", job_id)
-
-
-def is_gone(pid):
-    """Return whether the process no longer exists or is a zombie."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return True
 
 
 @pytest.mark.essential

@@ -11,7 +11,7 @@ import pytest
 
 from django_pgjobs import operations
 from tests.acceptance import sharing_jobs as jobs
-from tests.acceptance.test_pool_process import is_gone
+from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process

@@ -8,7 +8,7 @@ import signal
 import pytest
 
 from tests.acceptance.jobs import gated, quick
-from tests.acceptance.test_pool_process import is_gone
+from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process

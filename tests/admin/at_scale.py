@@ -14,9 +14,8 @@ import pytest
 
 from django_pgjobs.admin.common import tenancy, timeouts
 from django_pgjobs.administration.bulk import previews
+from tests.admin.costs import budget_of, cost_of
 from tests.night import Night
-
-from .costs import budget_of, cost_of
 
 #: The default retention period, with partitions for every day.
 NIGHT = Night(finished=10_000_000, days=90)

@@ -33,12 +33,12 @@ class Mutant(NamedTuple):
     killer: str
 
 
-BULK = "admin/test_bulk.py::test_"
-DIRECT = "admin/test_direct_actions.py::test_"
-NAMES = "admin/test_job_names.py::test_"
-PAUSES = "admin/test_pause_notices.py::test_"
-TRENDS = "admin/test_trends.py::test_"
-STEPS = "admin/test_steps.py::test_"
+BULK = "admin/confirmations/test_bulk.py::test_"
+DIRECT = "admin/confirmations/test_direct_actions.py::test_"
+NAMES = "admin/job_names/test_pages.py::test_"
+PAUSES = "admin/overview/test_pause_notices.py::test_"
+TRENDS = "admin/job_names/test_trends.py::test_"
+STEPS = "admin/steps/test_timeline.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
@@ -119,31 +119,31 @@ MUTANTS = {
         "worker/claim/admission.py",
         "if job.job_name in self.declared.limited]",
         "if job.job_name in self.declared.limited and job.id not in refusals]",
-        "administration/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
+        "administration/operations/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
     ),
     "moving jobs of another tenant": Mutant(
         "administration/operations/moves.py",
         "within_reach(actor, wanted)",
         "wanted",
-        "administration/test_moves.py::test_jobs_of_other_tenants_are_skipped",
+        "administration/operations/test_moves.py::test_jobs_of_other_tenants_are_skipped",
     ),
     "moving an encrypted argument into plain text": Mutant(
         "administration/renaming.py",
         "raise _Refused(UNENCRYPTED)",
         "pass",
-        "administration/test_moves.py::test_encrypted_arguments_stay_encrypted",
+        "administration/operations/test_moves.py::test_encrypted_arguments_stay_encrypted",
     ),
     "error messages in a search without the permission": Mutant(
         "admin/jobs/search_terms.py",
         'whole if shows_payloads else F("error_class")',
         "whole",
-        "admin/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
+        "admin/jobs/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
     ),
     "payloads in a search without the permission": Mutant(
         "admin/jobs/filters.py",
         "narrow(jobs, shows_payloads=self.shows_payloads)",
         "narrow(jobs, shows_payloads=True)",
-        "admin/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
+        "admin/jobs/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
     ),
     "the page of a row without the permission to view it": Mutant(
         "admin/common/lists.py",
@@ -155,7 +155,7 @@ MUTANTS = {
         "admin/jobs/model_admins.py",
         "not page.has_module_permission(request)",
         "False",
-        "admin/test_home_page.py::test_a_user_without_our_permissions_gets_neither_link_nor_count",
+        "admin/common/test_home_page.py::test_a_user_without_our_permissions_gets_neither_link_nor_count",
     ),
     "more jobs than were confirmed": Mutant(
         "admin/confirmations/bulk.py",
@@ -209,7 +209,7 @@ MUTANTS = {
         "admin/confirmations/base.py",
         " and self.is_allowed(request)",
         "",
-        "admin/test_pauses.py::test_pausing_and_resuming_need_the_permission",
+        "admin/queues/test_pauses.py::test_pausing_and_resuming_need_the_permission",
     ),
     "a direct action without its permissions": Mutant(
         "admin/confirmations/direct_actions.py",

@@ -10,26 +10,9 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs.models import CronSchedule, Limit, TenantConfig
 from tests import factories
+from tests.admin.conftest import VIEW_ALL, messages_of, url
+from tests.admin.forms import SCHEDULE, errors_of
 
-from .conftest import VIEW_ALL, messages_of, url
-
-SCHEDULE = {
-    "name": "nightly",
-    "enabled": "on",
-    "cron_expression": "30 2 * * *",
-    "timezone": "Europe/Vienna",
-    "job_name": "tests.noop",
-    "queue_name": "",
-    "tenant_id": "0",
-    "payload": '{"number": 7}',
-    "priority": "",
-    "max_attempts": "",
-    "catch_up": "skip",
-    "catch_up_limit": "100",
-    "overlap": "allow",
-    "jitter": "0",
-    "expires": "0:05:00",
-}
 #: The columns of the row.
 ROW = {
     **SCHEDULE,
@@ -43,12 +26,6 @@ ROW = {
     "expires": timedelta(minutes=5),
 }
 TENANT = {"tenant_id": "7", "quota_weight": "10", "priority_boost": "0"}
-
-
-def errors_of(response):
-    """Return the messages of a form that was not saved, by field."""
-    assert response.status_code == 200
-    return dict(response.context["adminform"].form.errors)
 
 
 @pytest.mark.django_db

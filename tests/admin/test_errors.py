@@ -11,9 +11,8 @@ from django_pgjobs.administration.mutes import mute
 from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_health
 from tests import factories
+from tests.admin.conftest import VIEW_ALL, messages_of, url
 from tests.suite_settings import base_settings
-
-from .conftest import VIEW_ALL, messages_of, url
 
 pytestmark = pytest.mark.django_db
 

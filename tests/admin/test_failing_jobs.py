@@ -13,8 +13,7 @@ from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.schema.gate_names import gate_label
 from django_pgjobs.store.monitoring.lists import list_tenants
 from tests import factories
-
-from .conftest import url
+from tests.admin.conftest import url
 
 
 def test_a_tenant_with_only_retrying_jobs_is_listed(viewer):

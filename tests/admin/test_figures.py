@@ -20,10 +20,9 @@ from django_pgjobs.store.maintenance.upkeep import record_worker
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.capacity import Capacity
 from tests import factories
+from tests.admin.conftest import url
 from tests.app.jobs import noop
 from tests.night import ADMIN, Night
-
-from .conftest import url
 
 pytestmark = pytest.mark.django_db
 

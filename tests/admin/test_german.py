@@ -18,9 +18,8 @@ from django_pgjobs.models import AuditEntry, Breaker, BulkAct
 from django_pgjobs.observability.jobs.holds import reason_of
 from django_pgjobs.store.breakers import read_breakers
 from tests import factories
+from tests.admin.conftest import url
 from tests.app.jobs import noop
-
-from .conftest import url
 
 pytestmark = pytest.mark.django_db
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.maintenance.inspector import Inspector
-
-from .conftest import VIEW_ALL, url
+from tests.admin.conftest import VIEW_ALL, url
 
 pytestmark = pytest.mark.django_db
 

@@ -13,9 +13,8 @@ from django.utils.html import strip_tags
 from django_pgjobs.models import AuditEntry, Breaker, CronSchedule, JobWorker, TenantConfig
 from django_pgjobs.store.schedules import fire_slots
 from tests import factories
+from tests.admin.conftest import VIEW_ALL, messages_of, url
 from tests.store.calls import firing
-
-from .conftest import VIEW_ALL, messages_of, url
 
 pytestmark = pytest.mark.django_db
 MINUTE = timedelta(minutes=1)

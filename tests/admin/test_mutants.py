@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .mutants import MUTANTS, PACKAGE, ROOT
+from tests.admin.mutants import MUTANTS, PACKAGE, ROOT
 
 
 def test_each_guard_and_its_test_exist():

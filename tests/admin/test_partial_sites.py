@@ -10,9 +10,8 @@ from django.contrib import admin
 from django.urls import path, resolve
 
 from django_pgjobs.admin.jobs import list_page
+from tests.admin.conftest import MODELS
 from tests.night import ADMIN, Night
-
-from .conftest import MODELS
 
 
 def site_with(name):

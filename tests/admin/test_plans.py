@@ -11,9 +11,8 @@ from django_pgjobs.admin.common import keysets
 from django_pgjobs.admin.jobs import counts as job_counts
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.monitoring.server import limit_run_time
+from tests.admin.conftest import url
 from tests.fix_database import empty_tables
-
-from .conftest import url
 
 pytestmark = pytest.mark.slow
 

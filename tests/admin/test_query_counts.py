@@ -9,11 +9,10 @@ import pytest
 from django_pgjobs import enqueue_batch
 from django_pgjobs.states import JobStatus
 from tests import factories
+from tests.admin.conftest import MODELS, url
+from tests.admin.costs import cost_of
 from tests.app.jobs import noop
 from tests.night import ADMIN
-
-from .conftest import MODELS, url
-from .costs import cost_of
 
 pytestmark = pytest.mark.django_db
 

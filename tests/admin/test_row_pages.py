@@ -13,9 +13,8 @@ from django.utils import timezone
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.admin.common.markup import without_controls
 from tests import factories
-
-from .conftest import messages_of, url
-from .test_lists import JOBS, ids
+from tests.admin.conftest import messages_of, url
+from tests.admin.navigation import JOBS, ids
 
 pytestmark = pytest.mark.django_db
 

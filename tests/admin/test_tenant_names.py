@@ -26,9 +26,8 @@ from django_pgjobs.observability.status.problems import Kind, describe, name_ten
 from django_pgjobs.producer.options import EnqueueOptions
 from django_pgjobs.producer.tenants import default_tenant
 from tests import factories
+from tests.admin.conftest import url
 from tests.night import ADMIN
-
-from .conftest import url
 
 pytestmark = pytest.mark.django_db
 

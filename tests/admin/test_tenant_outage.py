@@ -17,12 +17,10 @@ from django_pgjobs.models import JobAttempt
 from django_pgjobs.observability.status import health, lateness
 from django_pgjobs.store.monitoring import lists
 from tests import factories
+from tests.admin.conftest import url
+from tests.admin.navigation import next_of, page_of
 from tests.night import ADMIN
 from tests.observability.backlogs import ago, blocked, failing, problems_of, set_up_site
-
-from .conftest import url
-from .test_paging import next_of
-from .test_tenant_page import page_of
 
 pytestmark = pytest.mark.django_db
 
@@ -93,7 +91,7 @@ def test_tenants_that_are_counted_in_a_sample_have_a_plus(connection, monkeypatc
 
 
 def test_a_limited_user_sees_only_their_own_failing_jobs(operator, settings, monkeypatch):
-    settings.PGJOBS = {"OPERATOR_TENANTS": "tests.admin.test_tenant_page.only_seven"}
+    settings.PGJOBS = {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
     monkeypatch.setattr(lateness, "_ATTEMPTS_EACH", 4)
     failing(attempts=3, tenant_id=70)
     failing(attempts=3, tenant_id=7)

@@ -13,20 +13,11 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import Quota
 from django_pgjobs.observability import tenant_names
 from tests import factories
+from tests.admin.conftest import noop, url
+from tests.admin.navigation import next_of, page_of
 from tests.night import ADMIN
 
-from .conftest import noop, url
-from .test_paging import next_of
-
 pytestmark = pytest.mark.django_db
-
-
-def page_of(tenant):
-    return f"{url('tenantconfig', 'tenant')}?tenant={tenant}"
-
-
-def only_seven(user):
-    return [7]
 
 
 def group_names(ids):
@@ -92,7 +83,7 @@ def test_the_page_and_the_search_need_the_permission_to_view_tenants(client_of):
 
 
 def test_a_limited_user_finds_no_other_tenant(operator, settings, marks):
-    settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": f"{__name__}.only_seven"}
+    settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": "tests.operators.only_tenant_7"}
 
     assert seen(operator, marks) == marks - {"key"}
     assert operator.get(page_of(70)).status_code == 404

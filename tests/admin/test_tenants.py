@@ -24,9 +24,8 @@ from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, TenantConfig
 from django_pgjobs.observability.diagnosis import diagnose_row
 from tests import factories
-
-from .conftest import url
-from .test_rights import ADMINS, worker
+from tests.admin.conftest import url
+from tests.admin.rows import ADMINS, jobs_of, worker
 
 pytestmark = pytest.mark.django_db
 
@@ -60,22 +59,6 @@ def client(limited):
     client = Client()
     client.force_login(limited)
     return client
-
-
-def jobs_of(tenant):
-    """Write a row of each kind; return the keys by model."""
-    fields = {"tenant_id": tenant, "job_name": "tests.mail", "queue_name": "email"}
-    dead = factories.dead_job(fingerprint="f", error_class=f"Error{tenant}", **fields)
-    factories.running_job(**fields)
-    factories.cancelled_job(**fields)
-    schedule = factories.CronScheduleFactory(name=f"schedule of {tenant}", tenant_id=tenant)
-    return {
-        "activejob": factories.pending_job(**fields).pk,
-        "completedjob": dead.pk,
-        "cronschedule": schedule.pk,
-        "tenantconfig": factories.TenantConfigFactory(tenant_id=tenant).pk,
-        "auditentry": factories.AuditEntryFactory(tenants=[tenant], subject=f"{tenant}").pk,
-    }
 
 
 def all_urls(keys):

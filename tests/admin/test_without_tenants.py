@@ -9,10 +9,9 @@ from django.utils.html import strip_tags
 
 from django_pgjobs.maintenance.inspector import Inspector
 from tests import factories
+from tests.admin.conftest import url
+from tests.admin.costs import budget_of, cost_of
 from tests.night import ADMIN
-
-from .conftest import url
-from .costs import budget_of, cost_of
 
 
 def has_tab(client):

@@ -12,7 +12,6 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import connections
 
-from django_pgjobs import signals
 from django_pgjobs.alerts import Alert
 from django_pgjobs.alerts.channels import channels_of
 from django_pgjobs.alerts.ledger import Delivery
@@ -24,8 +23,11 @@ from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
+from tests.alerts.watching import received
 from tests.fix_workers import wait_until
-from tests.security.test_roles import create_role
+from tests.security.roles import create_role
+
+__all__ = ["received"]
 
 HOUR = timedelta(hours=1)
 
@@ -56,20 +58,6 @@ def watch(connection, settings, web):
     yield lambda: watchers.append(Watcher(get_settings())) or watchers[-1]
     for watcher in watchers:
         watcher.resign()
-
-
-@pytest.fixture
-def received():
-    alerts = []
-
-    def receive(alert, **kwargs):
-        alerts.append(alert)
-
-    for signal in (signals.problem_started, signals.problem_ended):
-        signal.connect(receive)
-    yield alerts
-    for signal in (signals.problem_started, signals.problem_ended):
-        signal.disconnect(receive)
 
 
 def run_until(watcher, condition):

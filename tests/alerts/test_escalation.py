@@ -16,10 +16,9 @@ from django_pgjobs.observability.status.problems import Kind, Problem
 from django_pgjobs.operations import pause, pause_job
 from django_pgjobs.schema.gate_names import PAUSE
 from tests import factories
-from tests.alerts.test_false_alarms import lose_worker
-from tests.alerts.test_ledger import INTERVAL, START
+from tests.alerts.watching import INTERVAL, START
 from tests.observability import backlogs as rows
-from tests.observability.backlogs import ago
+from tests.observability.backlogs import ago, lose_worker
 
 MINUTE = timedelta(minutes=1)
 

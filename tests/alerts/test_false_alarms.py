@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 import pytest
 
 from django_pgjobs.alerts.ledger import Ledger
@@ -14,9 +12,7 @@ from django_pgjobs.observability.status import health, lateness
 from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
-from tests.observability.backlogs import ago, blocked, failing, set_up_site
-
-SECOND = timedelta(seconds=1)
+from tests.observability.backlogs import SECOND, ago, blocked, failing, lose_worker, set_up_site
 
 
 def alerts_within(seconds, connection, ledger=None, start=None):
@@ -34,12 +30,6 @@ def alerts_within(seconds, connection, ledger=None, start=None):
             problems, ongoing, now=start + at * SECOND, interval=10 * SECOND, database="default"
         )
     ]
-
-
-def lose_worker(name):
-    last_seen = ago(40 * SECOND)
-    factories.JobWorkerFactory(worker_id=name, started_at=last_seen, heartbeat_at=last_seen)
-    factories.running_job(worker=name, job_name="shop.resize")
 
 
 @pytest.fixture

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.observability.status.problems import Kind, Problem
-
-START = datetime(2027, 1, 4, tzinfo=UTC)
-INTERVAL = timedelta(seconds=10)
+from tests.alerts.watching import INTERVAL, START
 
 LATE = Problem("late", kind=Kind.LATE_QUEUE)
 DEAD = Problem("dead", kind=Kind.DEAD_JOBS)

@@ -12,9 +12,10 @@ import pytest
 from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.store.maintenance.upkeep import take_leadership
+from tests.alerts.watching import received
 from tests.fix_workers import wait_until
 
-from .test_delivery import received as received  # noqa: PLC0414
+__all__ = ["received"]
 
 pytestmark = pytest.mark.slow
 

@@ -14,9 +14,8 @@ import pytest
 
 from django_pgjobs.admin.jobs import list_page
 from tests import factories
+from tests.browser.viewing import IS_COMPLETE
 from tests.fix_browser import check_accessibility, has_overflow
-
-IS_COMPLETE = bool(os.environ.get("PGJOBS_ALL_VIEWS"))
 
 #: Width, whether it is dark, and which pages; None for all.
 VIEWS = [

@@ -6,26 +6,10 @@ import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.browser.viewing import LISTEN, finish
 
 pytestmark = [pytest.mark.slow, pytest.mark.urls("tests.output.repeats")]
-
-LISTEN = """addEventListener("pgjobs:finished", ({ target }) => {
-    if (target.matches(".pgjobs-progress")) console.log("finished");
-})"""
-
-
-def finish(page, count=1):
-    """Run the job, and return what follows: the method of a reload, or "finished"."""
-    events = []
-    page.on("request", lambda one: one.is_navigation_request() and events.append(one.method))
-    page.on("console", lambda message: message.text == "finished" and events.append("finished"))
-    run_jobs()
-    while len(events) < count:
-        # Unlike a locator, this doesn't count as an action of the user.
-        page.wait_for_timeout(50)
-    return " ".join(events[:count])
 
 
 @pytest.fixture

@@ -6,9 +6,8 @@ import pytest
 from django.apps import apps
 
 from django_pgjobs.admin.jobs import list_page
+from tests.browser.viewing import IS_COMPLETE
 from tests.fix_browser import has_theme
-
-from .test_pages import IS_COMPLETE
 
 SAMPLE = ("jobs dead", "schedules", "list attempts", "health")
 

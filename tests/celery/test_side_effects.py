@@ -9,7 +9,9 @@ from kombu import Queue
 from django_pgjobs.celery.loading import TRANSPORT
 from django_pgjobs.celery.moving.checks import list_problems, list_worker_problems
 from django_pgjobs.celery.moving.differences import compare_app, compare_tasks
-from tests.test_apps import SETTINGS, run  # noqa: F401
+from tests.projects import SETTINGS, run
+
+__all__ = ["run"]
 
 APP = """
     from celery import Celery, signals
@@ -82,7 +84,7 @@ def test_queues_and_routes_can_still_be_configured(app):
 
 
 @pytest.fixture
-def in_project(run):  # noqa: F811
+def in_project(run):
     def in_project(program, **changes):
         modules = {"package": APP, "listed": TASK, "chores": TASK, "plugin": TASK} | changes
         return run(START + program, SETTINGS, **modules)

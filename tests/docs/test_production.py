@@ -8,11 +8,13 @@ import subprocess
 import pytest
 from django.core.management import call_command
 
-from tests.alerts.conftest import web as web  # noqa: PLC0414 - a fixture
+from tests.alerts.conftest import web
+from tests.docs.tutorial import TUTORIAL, TutorialReader
 
 from .blocks import DOCS, blocks_of
 from .reader import wait_for
-from .test_tutorial import TUTORIAL, TutorialReader
+
+__all__ = ["web"]
 
 CHECKLIST = DOCS / "start" / "production.md"
 

@@ -10,11 +10,13 @@ import psycopg
 import pytest
 from django.core.management import call_command
 
-from tests.alerts.conftest import smtp as smtp  # noqa: PLC0414 - a fixture
+from tests.alerts.conftest import smtp
+from tests.docs.tutorial import TUTORIAL, TutorialReader
 
 from .blocks import DOCS, blocks_of
 from .reader import wait_for
-from .test_tutorial import TUTORIAL, TutorialReader
+
+__all__ = ["smtp"]
 
 RECIPES = DOCS / "guide" / "recipes.md"
 

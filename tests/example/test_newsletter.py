@@ -10,13 +10,14 @@ from playwright.sync_api import expect
 
 from example_project.llm import TEXT, mock_llm
 from example_project.processes import command, website
+from tests.example.databases import database
 
-from .test_serve import database  # noqa: F401 - a fixture
+__all__ = ["database"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
 
 
-def test_the_page_shows_the_text_once(chromium, database, monkeypatch):  # noqa: F811
+def test_the_page_shows_the_text_once(chromium, database, monkeypatch):
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "example_project.settings")
     monkeypatch.setenv("DATABASE_URL", database)
     stops = {word: Event() for word in ("full", "Come", "<3")}

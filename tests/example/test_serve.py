@@ -15,21 +15,13 @@ import psycopg
 import pytest
 
 from example_project.browser import Browser
+from tests.example.databases import database
+
+__all__ = ["database"]
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
-
-
-@pytest.fixture
-def database():
-    """A database that nobody else uses."""
-    url = urlsplit(os.environ["DATABASE_URL"])
-    name = f"serve_{os.getpid()}"
-    with psycopg.connect(url._replace(path="/postgres").geturl(), autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}")
-        yield url._replace(path=f"/{name}").geturl()
-        connection.execute(f"DROP DATABASE {name} WITH (FORCE)")
 
 
 @pytest.fixture

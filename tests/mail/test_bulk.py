@@ -19,10 +19,10 @@ from django_pgjobs.mail.options import read_limits
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
 from tests.fix_workers import wait_until
-from tests.security.test_tls import write_certificate
+from tests.mail.sending import ANN, recipients, send
+from tests.security.certificates import write_certificate
 
 from .conftest import Server
-from .test_delivery import ANN, recipients, send
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*login_data.*deprecated")
 

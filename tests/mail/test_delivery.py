@@ -30,8 +30,9 @@ from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.mail import EmailBackend, delivery, send_email
 from django_pgjobs.mail.serialization import serialize
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.testing import advance, enqueued, run_jobs
+from django_pgjobs.testing import enqueued, run_jobs
 from tests import factories
+from tests.mail.sending import ANN, BOB, CAT, attempt, recipients, send
 
 # Django 6.1 deprecates fail_silently and auth_user, and aiosmtpd one of its own attributes.
 pytestmark = pytest.mark.filterwarnings(
@@ -39,22 +40,6 @@ pytestmark = pytest.mark.filterwarnings(
 )
 
 urlpatterns = [path("", include("django.contrib.auth.urls"))]
-
-ANN, BOB, CAT = "ann@example.com", "bob@example.com", "cat@example.com"
-
-
-def send(*to, **options):
-    return mail.send_mail("Hi", "Private", None, to or [ANN], **options)
-
-
-def attempt():
-    advance(timedelta(hours=1))
-    run_jobs(raise_errors=False)
-    return (ActiveJob.objects.first() or CompletedJob.objects.get()).status
-
-
-def recipients(server):
-    return [envelope.rcpt_tos for envelope in server.received]
 
 
 def output_of(*args):

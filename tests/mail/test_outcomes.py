@@ -29,8 +29,7 @@ from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests import factories
-
-from .test_delivery import ANN, BOB, CAT, attempt, recipients, send
+from tests.mail.sending import ANN, BOB, CAT, attempt, recipients, send
 
 provider = SimpleNamespace()
 

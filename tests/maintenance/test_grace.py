@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.maintenance.upkeep import record_reaper_run
 from tests import factories
-from tests.maintenance.test_reaper import EXPIRED, LEASE, make_reaper
+from tests.maintenance.services import EXPIRED, LEASE, make_reaper
 from tests.store.rows import FUTURE
 
 HOUR = timedelta(hours=1)

@@ -11,8 +11,7 @@ from django_pgjobs.maintenance.lookout import LONGEST_SLEEP
 from django_pgjobs.store.gates.unblocking import record_changes
 from django_pgjobs.store.maintenance.epochs import read_epochs
 from tests import factories
-
-from .ticks import (
+from tests.maintenance.ticks import (
     WORK,
     count_claims,
     dependent_of,

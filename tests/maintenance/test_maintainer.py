@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from dataclasses import dataclass, field
 from datetime import timedelta
 from random import Random
 
@@ -18,25 +17,7 @@ from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.maintenance.service import Report
 from django_pgjobs.store.connections.sessions import Session
 from tests import factories
-
-
-@dataclass
-class Recording:
-    """A service that counts its runs."""
-
-    name: str = "recording"
-    interval: timedelta = timedelta(0)
-    reports: list[Report | Exception] = field(default_factory=list)
-    runs: int = 0
-    has_run: threading.Semaphore = field(default_factory=lambda: threading.Semaphore(0))
-
-    def run_once(self, connection, *, batch_size):
-        self.runs += 1
-        self.has_run.release()
-        report = self.reports.pop(0) if self.reports else Report()
-        if isinstance(report, Exception):
-            raise report
-        return report
+from tests.maintenance.services import Recording
 
 
 @pytest.fixture

@@ -8,15 +8,13 @@ import pytest
 
 from django_pgjobs import signals
 from django_pgjobs.conf.releases import release_or_checksum
-from django_pgjobs.maintenance.reaper import Reaper, _has_gap
+from django_pgjobs.maintenance.reaper import _has_gap
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.maintenance.upkeep import record_reaper_run
 from django_pgjobs.store.monitoring.statistics import read_history, read_statistics
 from tests import factories
+from tests.maintenance.services import EXPIRED, LEASE, make_reaper
 from tests.store.rows import select
-
-LEASE = timedelta(minutes=5)
-EXPIRED = timedelta(seconds=1)
 
 
 @pytest.fixture
@@ -25,15 +23,6 @@ def reaper(connection):
     reaper = make_reaper()
     reaper.run_once(connection, batch_size=10)
     return reaper
-
-
-def make_reaper(lease: timedelta = LEASE) -> Reaper:
-    return Reaper(
-        lease=lease,
-        interval=timedelta(hours=1),
-        backoff_base=timedelta(seconds=1),
-        backoff_cap=timedelta(minutes=1),
-    )
 
 
 def test_nothing_to_do(connection, reaper):

@@ -29,10 +29,11 @@ from django_pgjobs.store.schedules import skip_slots
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
-from tests.producer.test_waking import listen
+from tests.producer.notifications import listen
 from tests.store import rows
 
 __all__ = ["listen"]
+
 
 PAST = timedelta(seconds=-1)
 

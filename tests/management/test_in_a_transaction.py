@@ -9,8 +9,7 @@ from django.contrib.auth.models import User
 from django.db import transaction
 
 from tests.app.jobs import noop
-
-from .calls import run
+from tests.management.calls import run
 
 COMMANDS = [
     "pgjobs_cancel {id}",

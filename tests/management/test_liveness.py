@@ -1,22 +1,26 @@
-"""Liveness reports of a process whose maintenance hangs."""
+"""Liveness reports of a process whose maintenance or timer thread hangs."""
 
 from __future__ import annotations
 
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
-from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.conf import PgJobsSettings, get_settings
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.service import Report
 from django_pgjobs.management import liveness
 from django_pgjobs.management.liveness import LivenessReporter, run_maintenance
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.process_changes import temporary_changes
-from tests.fix_workers import wait_until
+from django_pgjobs.worker.run.stopping.deadlines import Alarm
+from django_pgjobs.worker.worker import StopReason, Worker, WorkerOptions
+from tests.fix_workers import PATIENCE, wait_until
 
 #: Enough checks without progress for a loop to count as stalled.
 CHECKS = 1_000
@@ -82,3 +86,36 @@ def test_a_relative_file_stays_alive_after_a_change_of_directory(tmp_path, monke
         for _ in range(2):
             (tmp_path / "alive").unlink()
             wait_until((tmp_path / "alive").exists, "the file is touched")
+
+
+def test_the_file_goes_stale_when_the_timer_hangs(tables, monkeypatch, tmp_path):
+    """The process lives on here, like one whose exit hangs too."""
+    loops, gate = [], threading.Event()
+    for module in ("worker.worker", "management.liveness"):
+        monkeypatch.setattr(f"django_pgjobs.{module}.vital_loops", loops)
+    options = WorkerOptions(
+        queues=None, is_strict=False, concurrency=1, async_concurrency=1, settings=get_settings()
+    )
+    worker = Worker(options, registry)
+    timer = worker._pools._watch
+    impatient = timer.stall_detector(timedelta(0))
+    monkeypatch.setattr(timer, "stall_detector", lambda limit: impatient)
+    reporter = LivenessReporter(file=tmp_path / "alive")
+
+    with ThreadPoolExecutor() as threads:
+        reason = threads.submit(worker.run)
+        try:
+            wait_until(lambda: loops, "the watchdog runs")
+            reporter.give()
+            assert reporter.file.exists()
+            timer.add(0, Alarm(gate.wait))
+            assert reason.result(PATIENCE) is StopReason.STUCK
+        finally:
+            gate.set()
+            worker.stop()
+    for _ in range(CHECKS):
+        reporter.give()
+    reporter.file.unlink()
+    reporter.give()
+
+    assert not reporter.file.exists()

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pytest
+
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.observability.status.health import read_health
 from tests import factories
+
+SECOND = timedelta(seconds=1)
 
 LONG_AGO = timedelta(minutes=20)
 
@@ -163,3 +167,29 @@ def add_message(job, name):
     JobMessage.objects.create(
         job_id=job.pk, tenant_id=0, sent_at=ago(), is_new=False, name=name, payload="1"
     )
+
+
+@pytest.fixture
+def site(connection):
+    set_up_site(connection)
+    return connection
+
+
+def add_worker(connection, queue="default"):
+    connection.execute(
+        "INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, started_at, "
+        "heartbeat_at) VALUES ('w', 'host', 1, %s, 1, now(), now())",
+        [[queue]],
+    )
+
+
+def add_leader(connection):
+    connection.execute(
+        "INSERT INTO maintenance_leader VALUES ('maintenance', 'm', now() + interval '1 min')"
+    )
+
+
+def lose_worker(name):
+    last_seen = ago(40 * SECOND)
+    factories.JobWorkerFactory(worker_id=name, started_at=last_seen, heartbeat_at=last_seen)
+    factories.running_job(worker=name, job_name="shop.resize")

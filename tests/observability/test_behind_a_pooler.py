@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import json
-from contextlib import suppress
 
 import pytest
-from django.core.management import call_command
 from psycopg.errors import UndefinedTable
 
 from django_pgjobs.alerts.watcher import Watcher
@@ -19,7 +16,8 @@ from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.server import read_only
 from tests import factories
-from tests.admin.test_rights import every_url
+from tests.admin.rows import every_url
+from tests.observability.findings import output_of
 
 
 @pytest.fixture(params=[{"LISTEN": False}, {"LISTEN_DATABASE": "default"}], ids=str)
@@ -27,13 +25,6 @@ def pooled(request, settings, tables):
     settings.PGJOBS = request.param
     assert not get_settings().keeps_state
     return get_settings()
-
-
-def output_of(*command):
-    out = io.StringIO()
-    with suppress(SystemExit):
-        call_command(*command, stdout=out)
-    return out.getvalue()
 
 
 def test_a_read_only_block_has_one_snapshot_and_the_settings(pooled):

@@ -16,25 +16,12 @@ from django_pgjobs.maintenance.unblocking.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, Limit, QueueConfig, TenantConfig
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.maintenance.upkeep import record_worker
 from tests import factories
 from tests.app.jobs import noop
+from tests.observability.diagnoses import add_worker, reasons
 from tests.worker.turns import Turns, registry_of
 
 HOUR = timedelta(hours=1)
-
-
-def add_worker(connection, *, running=0, queues=("default",)):
-    record_worker(
-        connection,
-        worker_id="w",
-        hostname="host",
-        pid=1,
-        queues=queues,
-        concurrency=1,
-        running=running,
-        channel=None,
-    )
 
 
 @pytest.fixture
@@ -45,10 +32,6 @@ def deployment(connection):
         "INSERT INTO maintenance_leader VALUES ('maintenance', 'm', now() + interval '1 min')"
     )
     return connection
-
-
-def reasons(job) -> list[str]:
-    return diagnose(job.id).reasons
 
 
 def reason(job) -> str:

@@ -28,9 +28,8 @@ from django_pgjobs.observability.samples import METRICS, Kind
 from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 from tests.docs.blocks import DOCS, blocks_of
+from tests.observability.backlogs import add_leader, add_worker
 from tests.programs import require_program
-
-from .test_health import add_leader, add_worker
 
 PAGE = DOCS / "operate" / "monitoring.md"
 

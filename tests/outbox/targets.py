@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from django_pgjobs.outbox import AsyncTarget, Target
 
+SHELF = "tests.outbox.targets.Shelf"
+
 
 class Shelf(Target):
     """Records the events that it gets, and rejects those whose data says so."""

@@ -23,12 +23,12 @@ from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop
-from tests.outbox import test_webhooks
+from tests.outbox.webhooks import configure, receiver, start_receiver
+
+__all__ = ["configure", "receiver", "start_receiver"]
 
 pytestmark = pytest.mark.django_db
 
-configure, start_receiver = test_webhooks.configure, test_webhooks.start_receiver
-receiver = test_webhooks.receiver
 
 SHELF = {"BACKEND": "tests.outbox.targets.Shelf"}
 WEBHOOKS = {"BACKEND": "django_pgjobs.outbox.webhooks.Webhooks"}

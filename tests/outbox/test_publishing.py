@@ -17,10 +17,10 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.outbox import new_event, publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import advance, run_jobs
+from tests.outbox.targets import SHELF
 
 pytestmark = pytest.mark.django_db
 
-SHELF = "tests.outbox.targets.Shelf"
 WEBHOOKS = "django_pgjobs.outbox.webhooks.Webhooks"
 
 

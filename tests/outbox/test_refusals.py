@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import Breaker
-from tests.outbox import test_webhooks
-from tests.outbox.test_webhooks import deliver
+from tests.outbox.webhooks import configure, deliver, start_receiver
+
+__all__ = ["configure", "start_receiver"]
 
 pytestmark = pytest.mark.django_db
-
-configure, start_receiver = test_webhooks.configure, test_webhooks.start_receiver
 
 
 @pytest.mark.parametrize("status", [302, 400, 404])

@@ -6,12 +6,10 @@ import base64
 import re
 import socket
 import ssl
-from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
-from threading import Event, Thread
+from threading import Thread
 
 import pytest
 from cryptography import x509
@@ -19,96 +17,25 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from standardwebhooks import Webhook
 
-from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob, JobAttempt
-from django_pgjobs.outbox import deadlines, new_event, publish
+from django_pgjobs.outbox import deadlines, publish
 from django_pgjobs.outbox.http_requests import HOOKS
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
 from django_pgjobs.testing import run_jobs
 from tests.fix_workers import PATIENCE, wait_until
+from tests.outbox.webhooks import (
+    configure,
+    deliver,
+    receiver,
+    start_receiver,
+)
+
+__all__ = ["configure", "receiver", "start_receiver"]
 
 pytestmark = pytest.mark.django_db
 
 OLD, NEW = (f"whsec_{base64.b64encode(bytes([n]) * 32).decode()}" for n in (1, 2))
-
-
-#: What a receiver sends before it trickles a response that never ends.
-TRICKLES = {
-    "headers": b"HTTP/1.1 200 OK\r\nPadding: ",
-    "body": b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n",
-}
-
-
-class Receiver(ThreadingHTTPServer):
-    """Answers each request with the status that its path names, and keeps it."""
-
-    request_queue_size = 100
-
-    def __init__(self, tls=None):
-        super().__init__(("127.0.0.1", 0), Handler)
-        if tls is not None:
-            self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.scheme = "http" if tls is None else "https"
-        self.requests = []
-        self.clients = set()
-        self.retry_after = "120"
-        self.has_lost_client = Event()
-        self.is_open = Event()
-
-    def url(self, path):
-        return f"{self.scheme}://127.0.0.1:{self.server_port}/{path}"
-
-
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-
-    def do_POST(self):
-        body = self.rfile.read(int(self.headers["content-length"]))
-        self.server.requests.append((dict(self.headers), body))
-        self.server.clients.add(self.client_address)
-        path = self.path.strip("/")
-        if path in TRICKLES:
-            self.trickle(TRICKLES[path])
-            return
-        if path == "held":
-            self.server.is_open.wait(PATIENCE)
-            path = "200"
-        self.send_response(int(path))
-        self.send_header("Retry-After", self.server.retry_after)
-        self.send_header("Location", self.server.url(200))
-        self.send_header("Content-Length", "0")
-        self.end_headers()
-
-    def trickle(self, start):
-        self.close_connection = True
-        with suppress(OSError):
-            self.wfile.write(start)
-            while not self.server.is_open.wait(0.02):
-                self.wfile.write(b"x")
-        self.server.has_lost_client.set()
-
-    def log_message(self, *args):
-        """Don't log requests."""
-
-
-@pytest.fixture
-def start_receiver():
-    def start(tls=None):
-        receiver = stack.enter_context(Receiver(tls))
-        thread = Thread(target=receiver.serve_forever, args=(0.01,))
-        thread.start()
-        for step in (thread.join, receiver.shutdown, receiver.is_open.set):
-            stack.callback(step)
-        return receiver
-
-    with ExitStack() as stack:
-        yield start
-
-
-@pytest.fixture
-def receiver(start_receiver):
-    return start_receiver()
 
 
 @pytest.fixture
@@ -137,18 +64,6 @@ def tls(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def configure(settings):
-    """Return a function that configures a target called ``customers``."""
-
-    def configure(**options):
-        backend = "django_pgjobs.outbox.webhooks.Webhooks"
-        options = {"BACKEND": backend, "ALLOW_PRIVATE": True, "MAX_ATTEMPTS": 2, **options}
-        settings.PGJOBS = {"OUTBOX": {"customers": options}}
-
-    return configure
-
-
-@pytest.fixture
 def send(configure, receiver):
     """Return a function that sends an event, which is answered with a status."""
 
@@ -158,14 +73,6 @@ def send(configure, receiver):
         return job
 
     return send
-
-
-def deliver(*urls):
-    jobs = enqueue_many(
-        new_event("orders.placed", {"id": 7}, to="customers", address=url) for url in urls
-    )
-    run_jobs(raise_errors=False)
-    return jobs
 
 
 def first_attempt(job):

@@ -13,8 +13,8 @@ from playwright.sync_api import expect
 from django_pgjobs import operations
 from django_pgjobs.definitions.arguments.encryption import new_key
 from tests.app.jobs import noop
-from tests.browser.test_progress_bars import LISTEN as LOG_FINISHED
-from tests.browser.test_progress_bars import finish
+from tests.browser.viewing import LISTEN as LOG_FINISHED
+from tests.browser.viewing import finish
 from tests.fix_browser import TIMEOUT
 from tests.fix_workers import PATIENCE, wait_until
 from tests.programs import require_program

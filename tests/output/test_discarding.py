@@ -14,8 +14,7 @@ from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
 from django_pgjobs.models.internal import OutputPiece
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import Broken
-
-from .test_writing import say, watch
+from tests.output.watching import say, watch
 
 pytestmark = pytest.mark.django_db
 

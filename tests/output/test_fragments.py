@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import pytest
 from asgiref.sync import async_to_sync
-from django.template import Context, RequestContext, Template
+from django.template import Context, RequestContext
 
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.output.watching import TAGS
 
 from .jobs import says
 from .repeats import ENQUEUES
 
 pytestmark = pytest.mark.django_db
-
-TAGS = Template("{% load pgjobs %}{% job_output job %}{% job_progress job %}")
 
 
 def test_only_a_page_that_the_browser_loads_itself_refreshes_without_scripts(rf):

@@ -13,29 +13,11 @@ from django.utils.translation import gettext_lazy
 from django_pgjobs import ChunkedJob, JobContext, operations
 from django_pgjobs.definitions.attempts.output import MAX_OUTPUT
 from django_pgjobs.models.internal import OutputPiece
-from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.testing import run_jobs
 from tests.app.jobs import Broken
+from tests.output.watching import say, watch
 
 pytestmark = pytest.mark.django_db
-
-
-def watch(job):
-    """Run a job to its end. Return what a reader gets after each run; "^" marks a restart."""
-    seen, output = [], job.read_output()
-    while not output.is_finished:
-        run_jobs(raise_errors=False)
-        output = job.read_output(output.position)
-        seen.append("^" * output.is_restart + output.text)
-        advance("1 hour")
-    assert job.read_output().text == "".join(seen).rpartition("^")[2]
-    assert job.read_output(output.position).text == ""
-    return seen
-
-
-def say(context, text, *, fails=False):
-    context.write(text)
-    if fails:
-        raise Broken
 
 
 @pytest.mark.parametrize("atomic", [False, True])

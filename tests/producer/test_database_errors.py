@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 from asgiref.sync import async_to_sync
-from django.contrib.auth.models import Group
-from django.db import OperationalError, ProgrammingError, connections, transaction
+from django.db import ProgrammingError, transaction
 
 from django_pgjobs import Batch, EnqueuedJob, enqueue_batch, enqueue_many, get_job
 from django_pgjobs.migrations._sql import read_sql
@@ -13,6 +12,7 @@ from django_pgjobs.outbox import publish
 from django_pgjobs.store.roles import forget_insert_functions
 from tests.app.jobs import noop
 from tests.app.tasks import echo
+from tests.producer.database_errors import execute, request
 
 grouped, keyed = noop.using(group="g"), noop.using(idempotency_key="k")
 handle = EnqueuedJob(1, noop.name, created=False)
@@ -46,25 +46,6 @@ CALLS = WITH_SAVEPOINT | WITHOUT_SAVEPOINT
 @pytest.fixture(autouse=True)
 def _outbox(settings):
     settings.PGJOBS = {"OUTBOX": {"shelf": {"BACKEND": "tests.outbox.targets.Shelf"}}}
-
-
-def execute(sql):
-    with connections["default"].cursor() as cursor:
-        cursor.execute(sql)
-
-
-def request(other, call):
-    """Catch the lock timeout of a call. Return whether it committed, and whether its hook ran."""
-    hooks = []
-    Group.objects.all().delete()
-    with other.transaction(), transaction.atomic():
-        other.execute("LOCK jobs_active")
-        Group.objects.create(name="order")
-        execute("SET LOCAL lock_timeout = '1ms'")
-        transaction.on_commit(lambda: hooks.append(True))
-        with pytest.raises(OperationalError):
-            call()
-    return Group.objects.exists(), bool(hooks)
 
 
 def test_the_request_commits_after_an_enqueue_that_has_a_savepoint(connection):

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 
 import psycopg
 import pytest
 
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, wake_workers
 from tests.fix_database import database
-from tests.store.test_enqueue import new_job
+from tests.producer.database_errors import FILL, USAGE, fill
+from tests.store.calls import new_job
 from tools.postgres import PostgresServer
 
 # Before PostgreSQL 17, the queue size is fixed at 8 GB.
@@ -20,9 +20,6 @@ pytestmark = [
         os.environ.get("PGJOBS_TEST_PG_VERSION") in {"15", "16"}, reason="too much to fill"
     ),
 ]
-
-FILL = "SELECT count(pg_notify('theirs', repeat('x', 7000) || n)) FROM generate_series(1, %s) AS n"
-USAGE = "SELECT pg_notification_queue_usage()"
 
 
 @pytest.fixture(scope="module")
@@ -57,16 +54,6 @@ def listener(address):
         listener.execute("BEGIN")
         listener.execute("SELECT 1")
         yield listener
-
-
-def fill(connection) -> None:
-    """Notify until the queue is almost full."""
-    for _ in range(1_000):
-        with suppress(psycopg.errors.ProgramLimitExceeded):
-            connection.execute(FILL, [3])
-        if connection.execute(USAGE).fetchone()[0] > 0.9:
-            return
-    raise AssertionError("The queue is never full.")
 
 
 def test_a_plain_notify_fails(connection, listener):

@@ -17,7 +17,7 @@ from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
 from tests.releases.catalog import CHECKSUMS
-from tests.security.test_roles import create_role
+from tests.security.roles import create_role
 from tools.plans import read_functions
 
 pytestmark = pytest.mark.django_db

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import suppress
 from datetime import timedelta
 from time import monotonic
 
@@ -15,7 +15,9 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake, is_soon, should_wake_for
 from django_pgjobs.testing import run_jobs
 from tests.factories import completed_job
-from tests.fix_workers import PATIENCE
+from tests.producer.notifications import add_worker, listen, notified
+
+__all__ = ["listen"]
 
 
 @job(name="tests.waking.noop")
@@ -28,43 +30,6 @@ def ask_again():
     awake.forget()
     yield
     awake.forget()
-
-
-def add_worker(connection, name: str, *, idle: bool = True, queue: str = "default") -> None:
-    connection.execute(
-        "INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, started_at, "
-        "heartbeat_at, channel, idle_since, idle_queues) VALUES "
-        "(%s, 'host', 1, %s, 10, now(), now(), %s, CASE WHEN %s THEN now() END, %s)",
-        [name, [queue], f"channel_{name}", idle, [queue] if idle else []],
-    )
-
-
-def notified(listener) -> list[str]:
-    """Return the channels of the notifications that were committed since the last call."""
-    # They arrive in the order of their commits, so none is still on its way after this one.
-    listener.execute("LISTEN marker")
-    listener.execute("NOTIFY marker")
-    channels = []
-    with closing(listener.notifies(timeout=PATIENCE)) as notifications:
-        for notification in notifications:
-            if notification.channel == "marker":
-                return channels
-            channels.append(notification.channel)
-    pytest.fail("the marker did not arrive")
-
-
-@pytest.fixture
-def listen(connect):
-    """Return a function that listens for workers, and returns one that lists who was notified."""
-    listener = connect()
-
-    def start(*names, queue="default"):
-        for name in names:
-            add_worker(listener, name, queue=queue)
-            listener.execute(f"LISTEN channel_{name}")
-        return lambda: notified(listener)
-
-    return start
 
 
 def test_one_job_wakes_one_of_many_sleeping_workers(listen):

@@ -25,7 +25,7 @@ from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
 from tests.fix_database import conninfo_of, wait_until_blocked
 from tests.store import calls
-from tests.store.test_enqueue import new_job
+from tests.store.calls import new_job
 from tests.worker.claims import claimer
 
 Change = tuple[str, str]

@@ -39,7 +39,7 @@ from django_pgjobs.store.maintenance import epochs
 from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
 from tests.store import calls
-from tests.store.test_enqueue import new_job
+from tests.store.calls import new_job
 
 from .explorer import Operation, Scenario
 

@@ -38,8 +38,7 @@ from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
 from tests.fix_database import empty_rows
 from tests.invariants import check_invariants
-from tests.store.calls import BACKOFF, claim_jobs
-from tests.store.test_enqueue import new_job
+from tests.store.calls import BACKOFF, claim_jobs, new_job
 
 from .explorer import replaced_statements
 from .mutants import MUTANTS

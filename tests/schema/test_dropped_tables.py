@@ -6,12 +6,11 @@ import pytest
 from django.core.management.base import CommandError
 from django.db import connections
 
-from tests.schema import test_migrations
-from tests.schema.test_migrations import address_of, migrate, relations
+from tests.schema.migrating import address_of, alias, migrate, relations
+
+__all__ = ["alias"]
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("transactional_db")]
-
-alias = test_migrations.alias
 
 
 def query(alias, sql):

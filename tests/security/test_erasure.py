@@ -34,7 +34,7 @@ from tests import factories
 from tests.app.jobs import collect, echo, fail, noop, pay
 from tests.security.steps import dump
 from tests.store import rows
-from tests.worker.test_cursors import begin, lose
+from tests.worker.resuming import begin, lose
 from tests.worker.turns import Turns, registry_of
 
 CANARY = "jane@example.com"

@@ -16,15 +16,16 @@ from django_pgjobs.store.maintenance.database_state import (
 )
 from django_pgjobs.store.maintenance.partitions import create_partition
 from tests import factories
+from tests.security.roles import create_role, cursor
 
-from .test_roles import create_role, cursor  # noqa: F401
+__all__ = ["cursor"]
 
 FINISHED = datetime(2020, 1, 6, 12, tzinfo=UTC)
 DAILY = "jobs_completed_20200106"
 
 
 @pytest.fixture(autouse=True)
-def web(cursor):  # noqa: F811
+def web(cursor):
     """Return a producer role that is granted every table, as many sites do."""
     name = create_role(cursor, "producer")
     cursor.execute(f"GRANT SELECT ON ALL TABLES IN SCHEMA public TO {name}")

@@ -14,7 +14,7 @@ from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_shown
 from tests import factories
 from tests.output.jobs import says
-from tests.security.test_roles import create_role
+from tests.security.roles import OUTPUT, create_role
 
 pytestmark = pytest.mark.django_db
 
@@ -24,10 +24,6 @@ GRANT SELECT (progress, generation) ON jobs_active TO shop_web;
 GRANT SELECT (result, error_class, error_message) ON jobs_completed TO shop_web;
 GRANT SELECT (fence_token, job_id, generation, claim, error_class, error_message)
     ON job_attempts TO shop_web;
-"""
-OUTPUT = """
-GRANT SELECT ON pgjobs_output, pgjobs_steps TO shop_web;
-GRANT SELECT (claims) ON jobs_completed TO shop_web;
 """
 
 

@@ -9,13 +9,13 @@ from django_pgjobs.admin.jobs.clone_form import CloneForm
 from django_pgjobs.administration.cron.schedule_columns import encrypted_columns
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.outbox import publish
-from django_pgjobs.producer.guards.secrets import _warn_once
 from tests.admin.conftest import url
 from tests.app.jobs import echo
 from tests.app.tasks import task
 from tests.management.calls import run
+from tests.security.secret_links import LINK, first_warning, summaries
 
-LINK = "https://shop.example/reset/?email=jane&token=canary"
+__all__ = ["first_warning"]
 
 
 @task(takes_context=True)
@@ -41,18 +41,6 @@ WAYS = {
     "task": lambda _: log_in.enqueue("jane", "canary"),
     "outbox": lambda _: publish("reset", {"link": LINK}, to="shelf"),
 }
-
-
-@pytest.fixture(autouse=True)
-def first_warning(db):
-    _warn_once.cache_clear()
-
-
-def summaries(client):
-    job = ActiveJob.objects.latest("pk")
-    pages = url("activejob"), url("activejob", "cancel"), url("activejob", "change", job.pk)
-    texts = [client.get(page).text for page in pages]
-    return "".join([*texts, run("pgjobs_show", job.pk), run("pgjobs_list")])
 
 
 @pytest.mark.parametrize("way", WAYS)

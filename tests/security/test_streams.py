@@ -17,8 +17,7 @@ from django_pgjobs.store.roles import read_tenant_setting, set_tenant_setting
 from django_pgjobs.testing import run_jobs
 from tests.fix_workers import wait_until
 from tests.output.jobs import says
-from tests.security.test_producer_reads import OUTPUT
-from tests.security.test_roles import create_role
+from tests.security.roles import OUTPUT, create_role
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 from django.template import Context
 
 from django_pgjobs import views
-from tests.output.test_fragments import TAGS
+from tests.output.watching import TAGS
 
 from .conftest import down
 from .jobs import where

@@ -9,6 +9,7 @@ from itertools import groupby, takewhile
 from pathlib import Path
 
 import django_pgjobs
+from django_pgjobs.store.monitoring.explain import routine_statements
 from django_pgjobs.store.sql import sources, statement, statement_names
 from django_pgjobs.store.sql.expansion import expand
 
@@ -95,3 +96,13 @@ class Statement:
 
 FILES = [Statement(name) for name in statement_names()]
 BY_NAME = {file.name: file for file in FILES}
+
+
+# Monitoring queries may cost more, except count_pending, which can delay an enqueue.
+PROTOCOL = [
+    file
+    for file in FILES
+    if re.search(r"\b(FROM|UPDATE|INTO|JOIN) jobs_(active|completed)\b", file.body)
+    and file.name in routine_statements()
+    and (not file.name.startswith("observe/") or file.stem == "count_pending")
+]

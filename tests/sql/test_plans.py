@@ -7,7 +7,6 @@ executions, and the server may then keep one plan for all values.
 
 from __future__ import annotations
 
-import re
 from datetime import timedelta
 
 import psycopg
@@ -15,9 +14,9 @@ import pytest
 
 from django_pgjobs.observability.database.plans import judge_statements, nodes
 from django_pgjobs.store.connections.sessions import connect as connect_worker
-from django_pgjobs.store.monitoring.explain import routine_statements
 from django_pgjobs.store.sql import statement
 from tests.fix_database import database
+from tests.sql.statements import PROTOCOL
 
 from .plans import (
     custom_plan,
@@ -29,20 +28,12 @@ from .plans import (
     table_scans,
     used_indexes,
 )
-from .statements import BY_NAME, FILES
+from .statements import BY_NAME
 
 pytestmark = pytest.mark.slow
 
 PLANS = {"custom": custom_plan, "generic": generic_plan}
 
-# Monitoring queries may cost more, except count_pending, which can delay an enqueue.
-PROTOCOL = [
-    file
-    for file in FILES
-    if re.search(r"\b(FROM|UPDATE|INTO|JOIN) jobs_(active|completed)\b", file.body)
-    and file.name in routine_statements()
-    and (not file.name.startswith("observe/") or file.stem == "count_pending")
-]
 
 #: Functions of the schema that several statements share.
 PARTS = {"tenants_with_jobs", "room_of_limit"}

@@ -7,9 +7,9 @@ import pytest
 
 from django_pgjobs.observability.database.plans import nodes
 from tests.fix_database import database
+from tests.sql.statements import PROTOCOL
 
 from .plans import fill_rows, generic_plan, reads_table
-from .test_plans import PROTOCOL
 
 MAY_WALK = {
     # It stops after a sample.

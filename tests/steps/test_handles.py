@@ -16,7 +16,7 @@ from django_pgjobs.outbox import publish
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.factories import completed_job
-from tests.outbox.test_publishing import SHELF
+from tests.outbox.targets import SHELF
 
 pytestmark = pytest.mark.django_db
 

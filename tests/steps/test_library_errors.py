@@ -28,7 +28,7 @@ from django_pgjobs.exceptions import StepError
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.testing import advance, run_jobs
 from tests.admin.conftest import url
-from tests.steps.test_replay import Declined
+from tests.steps.samples import Declined
 
 pytestmark = pytest.mark.django_db
 

@@ -10,9 +10,11 @@ import pytest
 from django_pgjobs.store.steps import find_recipient, insert_message, resume_jobs
 from tests.fix_workers import running_processes, wait_until
 from tests.own_server import insert_job
-from tests.security.test_roles import granted, limit_to_tenants, site  # noqa: F401 - fixtures
+from tests.security.roles import granted, limit_to_tenants, site
 
 from . import flows
+
+__all__ = ["granted", "site"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -65,7 +67,7 @@ def test_a_cancellation_waits_for_a_step_but_a_timeout_does_not(processes):
 
 
 @pytest.mark.thorough
-def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):  # noqa: F811
+def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):
     limit_to_tenants(granted, "producer", "worker", "maintenance", "reader")
     with (
         closing(granted.connect("producer")) as producer,

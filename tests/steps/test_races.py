@@ -13,19 +13,17 @@ from django_pgjobs.exceptions import LeaseLost
 from django_pgjobs.maintenance.unblocking.steps import Resumer, WaitSweeper
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.steps import JobMessage, JobStep
-from django_pgjobs.outcomes import Cancel, Suspended
+from django_pgjobs.outcomes import Cancel
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.steps import Step, begin_wait, insert_message, save_step
 from django_pgjobs.testing import advance
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until
-from tests.worker.test_cursors import begin, lose
-from tests.worker.turns import Turns, registry_of
+from tests.steps.suspending import status, suspend
+from tests.worker.resuming import begin, lose
+from tests.worker.turns import worker
 
-
-@pytest.fixture
-def worker(connection):
-    return Turns(connection, registry_of())
+__all__ = ["worker"]
 
 
 @pytest.fixture
@@ -33,22 +31,9 @@ def job(tables):
     return noop.enqueue()
 
 
-def status(job) -> str:
-    return ActiveJob.objects.get(pk=job.id).status
-
-
 def maintain(connection) -> None:
     Resumer().run_once(connection, batch_size=10)
     WaitSweeper().run_once(connection, batch_size=10)
-
-
-def suspend(worker, wait, between=lambda: None) -> None:
-    """Run an attempt up to a wait, and call ``between`` before its outcome is recorded."""
-    claimed, context = begin(worker)
-    with pytest.raises(Suspended) as raised:
-        wait(context)
-    between()
-    worker.fail(claimed, outcome=Outcome.SNOOZED, delay=raised.value.delay)
 
 
 def receive(context, timeout=None):

@@ -25,15 +25,9 @@ from django_pgjobs.producer.handles.messages import send_message
 from django_pgjobs.store import steps as store
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import echo
-from tests.steps.test_seams import SECRET, stored
+from tests.steps.samples import SECRET, Declined, stored
 
 pytestmark = pytest.mark.django_db
-
-
-class Declined(Exception):
-    def __init__(self, *, code):
-        super().__init__(f"declined: {code}")
-        self.code = code
 
 
 class Calls(list):

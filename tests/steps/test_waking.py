@@ -9,7 +9,7 @@ from django_pgjobs.maintenance.unblocking.gate_changes import GateWatcher
 from django_pgjobs.maintenance.unblocking.steps import WaitSweeper
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
-from tests.steps.test_races import status, suspend
+from tests.steps.suspending import status, suspend
 from tests.worker.turns import Turns, registry_of
 
 later = noop.using(delay=600)

@@ -8,6 +8,7 @@ from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import claim as claims
 from django_pgjobs.store import finish
+from django_pgjobs.store.enqueue import NewJob
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.store.maintenance import upkeep as maintain
 from django_pgjobs.store.schedules import Firing
@@ -102,3 +103,16 @@ def reap(connection, **values):
 def firing(schedule, slot, **values):
     defaults = {"queue": "default", "priority": 0, "max_attempts": 3, "meta": "{}"}
     return Firing(**{"schedule_id": schedule.id, "slot_at": slot, **defaults, **values})
+
+
+def new_job(**values):
+    defaults = {
+        "job_name": "tests.noop",
+        "queue": "default",
+        "tenant_id": 0,
+        "priority": 0,
+        "payload": "{}",
+        "payload_version": 1,
+        "max_attempts": 3,
+    }
+    return NewJob(**{**defaults, **values})

@@ -12,19 +12,13 @@ from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
-from tests.fix_database import FIRST_EPOCHS
 from tests.invariants import check_invariants
+from tests.store.access import database_with_first_epochs
+from tests.store.calls import claim_jobs, end
 
-from .calls import claim_jobs, end
+__all__ = ["database_with_first_epochs"]
 
 MINUTE = timedelta(minutes=1)
-
-
-@pytest.fixture(autouse=True)
-def database_access(request):
-    request.getfixturevalue("tables" if "connect" in request.fixturenames else "db")
-    yield
-    factories.query_value(FIRST_EPOCHS)
 
 
 def cancel(connection, *jobs):

@@ -16,8 +16,7 @@ from django_pgjobs.store.claim import find_orphaned_claims, list_queues, stage_j
 from tests import factories
 from tests.factories import WORKER
 from tests.fix_database import FIRST_EPOCHS
-
-from .calls import LEASE, claim_jobs, claim_jobs_of_tenant
+from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant
 
 MINUTE = timedelta(minutes=1)
 

@@ -10,7 +10,7 @@ from django_pgjobs.store.maintenance.epochs import (
     use_floors,
     write_floors,
 )
-from tests.maintenance.test_pinned_horizon import CLAIM, pages
+from tests.maintenance.held_vacuum import CLAIM, pages
 
 FILL = """
     INSERT INTO jobs_active

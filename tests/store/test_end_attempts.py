@@ -1,4 +1,4 @@
-"""What each kind of unsuccessful attempt leaves on its job for the next one."""
+"""The statement that ends unsuccessful attempts, and what it leaves for the next attempt."""
 
 from __future__ import annotations
 
@@ -7,16 +7,22 @@ from datetime import timedelta
 import pytest
 from django.db import connection
 
-from django_pgjobs.models import ActiveJob
-from django_pgjobs.states import EXPECTED, EXPIRED, Outcome
-from django_pgjobs.store.finish import Ending, end_attempts, resolve_attempts
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.states import EXPECTED, EXPIRED, JobStatus, Outcome
+from django_pgjobs.store.claim import stage_jobs
+from django_pgjobs.store.finish import Ending, end_attempts
 from tests import factories
 from tests.factories import WORKER, running_job
+from tests.fix_database import wait_until_blocked
 from tests.store import rows
-from tests.store.calls import complete, end
+from tests.store.access import database_access
+from tests.store.calls import BACKOFF, claim_jobs, end
 from tests.store.rows import FUTURE, HOUR, PAST, select
 
-pytestmark = pytest.mark.django_db
+__all__ = ["database_access"]
+
+MINUTE = timedelta(minutes=1)
+DAY = timedelta(days=1)
 
 
 def after(job, outcome=Outcome.FAILED, **values):
@@ -68,21 +74,6 @@ def test_a_retry_can_change_the_arguments_and_the_number_of_attempts():
     job = after(running_job(), payload='{"page": 2}', max_attempts=77)
 
     assert (job.payload, job.max_attempts) == ({"page": 2}, 77)
-
-
-def test_the_status_and_the_batch_can_be_read_after_a_lost_response():
-    snoozed, member = jobs = running_job(), running_job(batch_id=rows.add_batch())
-    end(connection, snoozed, Outcome.SNOOZED)
-    complete(connection, member)
-
-    found = resolve_attempts(
-        connection, [(job.id, job.fence_token) for job in jobs], worker_id=WORKER
-    )
-
-    assert {job.status: job.batch_id for job in found} == {
-        "retryable": None,
-        "completed": member.batch_id,
-    }
 
 
 @pytest.mark.parametrize(
@@ -156,16 +147,235 @@ def test_a_suspension_has_maintenance_check_what_it_waits_for():
     assert select("gate", "pgjobs_gate_changes") == ["batch 1", "job 2"]
 
 
-def test_the_outcome_can_be_read_after_a_lost_response_unless_the_lease_was_lost():
-    factories.JobAttemptFactory(job_id=1, fence_token=1, outcome="released")
-    factories.JobAttemptFactory(job_id=2, fence_token=2, outcome="timeout")
-    dead, reaped = factories.dead_job(attempt=1), factories.completed_job(status="dead")
-    keys = [(1, 1), (1, 2), (2, 2), (dead.id, dead.fence_token), (reaped.id, reaped.fence_token)]
+class TestEndAttempts:
+    """Everything but success."""
 
-    found = resolve_attempts(connection, keys, worker_id=WORKER)
+    @pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST])
+    def test_a_failure_backs_off(self, outcome):
+        job = factories.running_job()
+        now = factories.server_now()
 
-    assert sorted((job.status, job.outcome) for job in found) == [
-        ("dead", "failed"),
-        ("failed", "timeout"),
-        ("retryable", "released"),
-    ]
+        assert [row.status for row in end(connection, job, outcome, now=now)] == ["failed"]
+
+        job.refresh_from_db()
+        assert (job.status, job.attempt, job.claims) == (JobStatus.FAILED, 1, 1)
+        assert now <= job.scheduled_at <= now + BACKOFF["backoff_base"]
+
+    def test_the_attempt_is_recorded(self):
+        job = factories.running_job(attempt=2, tenant_id=5, queue_name="mail")
+        now = factories.server_now()
+
+        end(
+            connection,
+            job,
+            now=now,
+            error_class="ValueError",
+            error_message="no",
+            traceback="Traceback",
+            fingerprint="f",
+        )
+
+        row = JobAttempt.objects.get(fence_token=job.fence_token)
+        assert (row.job_id, row.tenant_id, row.job_name) == (job.id, 5, "tests.noop")
+        assert (row.queue_name, row.worker_id, row.outcome) == ("mail", WORKER, "failed")
+        assert (row.claim, row.attempt, row.generation) == (2, 2, 0)
+        assert (row.started_at, row.finished_at) == (job.locked_at, now)
+        assert (row.error_class, row.error_message) == ("ValueError", "no")
+        assert (row.traceback, row.fingerprint) == ("Traceback", "f")
+
+    def test_the_ceiling_of_the_backoff_doubles_up_to_the_cap(self):
+        now = factories.server_now()
+        delays = {attempt: [] for attempt in (1, 3, 12)}
+        for attempt, found in delays.items():
+            for _ in range(20):
+                job = factories.running_job(claims=99, max_attempts=99)
+                ActiveJob.objects.filter(pk=job.pk).update(attempt=attempt)
+                end(connection, job, now=now)
+                job.refresh_from_db()
+                found.append(job.scheduled_at - now)
+
+        for attempt, ceiling in ((1, 2), (3, 8), (12, 600)):
+            assert timedelta(0) <= min(delays[attempt])
+            # Full jitter: twenty times below the middle is one in a million.
+            assert timedelta(seconds=ceiling / 2) < max(delays[attempt])
+            assert max(delays[attempt]) <= timedelta(seconds=ceiling)
+
+    @pytest.mark.parametrize("base", [timedelta(days=30), timedelta(hours=9)])
+    def test_no_backoff_is_too_long_for_an_interval(self, base):
+        job = factories.running_job(attempt=40, max_attempts=99)
+
+        end(connection, job, backoff_base=base, backoff_cap=timedelta(days=60))
+
+        job.refresh_from_db()
+        assert job.scheduled_at <= factories.server_now() + timedelta(days=60)
+
+    def test_the_backoff_of_a_job_wins_over_the_workers(self):
+        now = factories.server_now()
+        job = factories.running_job()
+        ending = Ending(
+            id=job.id,
+            fence_token=job.fence_token,
+            outcome=Outcome.FAILED,
+            backoff_base=timedelta(0),
+            backoff_cap=DAY,
+        )
+
+        end_attempts(
+            connection, [ending], worker_id=WORKER, backoff_base=DAY, backoff_cap=DAY, now=now
+        )
+
+        job.refresh_from_db()
+        assert job.scheduled_at == now
+
+    @pytest.mark.parametrize("attempt", [1_000, 9_999])
+    @pytest.mark.parametrize("cap", [timedelta(days=36_525), timedelta(microseconds=1)])
+    def test_the_delay_is_bounded_for_any_attempt(self, attempt, cap):
+        job = factories.running_job(attempt=1, claims=1, max_attempts=10_000)
+        ActiveJob.objects.filter(pk=job.pk).update(attempt=attempt, claims=attempt)
+        now = factories.server_now()
+
+        end(connection, job, now=now, backoff_base=cap, backoff_cap=cap)
+
+        job.refresh_from_db()
+        assert now <= job.scheduled_at <= now + cap
+
+    def test_a_further_delay_is_added_and_random(self):
+        now = factories.server_now()
+        delays = []
+        for _ in range(20):
+            job = factories.running_job()
+            end(connection, job, now=now, delay=DAY, spread=DAY)
+            job.refresh_from_db()
+            delays.append(job.scheduled_at - now)
+
+        assert min(delays) >= DAY
+        # Twenty times in one half is one in a million.
+        assert min(delays) < 1.5 * DAY < max(delays) <= 2 * DAY
+
+    @pytest.mark.parametrize(
+        ("outcome", "losses"), [(Outcome.FAILED, 0), (Outcome.SNOOZED, 0), (Outcome.RELEASED, 2)]
+    )
+    def test_only_a_handler_that_has_finished_clears_a_suspect(self, outcome, losses):
+        job = factories.running_job(losses=2, is_probe=True)
+
+        end(connection, job, outcome)
+
+        job.refresh_from_db()
+        assert (job.losses, job.is_probe) == (losses, False)
+
+    def test_a_given_delay_wins(self):
+        job = factories.running_job()
+        now = factories.server_now()
+
+        end(connection, job, now=now, delay=DAY)
+
+        job.refresh_from_db()
+        assert job.scheduled_at == now + DAY
+
+    @pytest.mark.parametrize(
+        "values", [{"may_retry": False}, {"outcome": Outcome.TIMEOUT, "may_retry": False}]
+    )
+    def test_a_failure_that_is_not_retryable_is_final(self, values):
+        job = factories.running_job()
+
+        assert [row.status for row in end(connection, job, **values)] == ["dead"]
+
+        finished = CompletedJob.objects.get()
+        assert (finished.status, finished.attempt) == (JobStatus.DEAD, 1)
+        assert not ActiveJob.objects.exists()
+
+    def test_the_last_failure_is_final_and_keeps_its_error(self):
+        job = factories.running_job(attempt=3, max_attempts=3)
+
+        end(connection, job, error_class="ValueError", error_message="no", fingerprint="f")
+
+        finished = CompletedJob.objects.get()
+        attempt = JobAttempt.objects.get(claim=3)
+        assert (finished.status, finished.fingerprint) == (JobStatus.DEAD, "f")
+        assert (finished.error_class, finished.error_message) == ("ValueError", "no")
+        assert finished.fence_token == attempt.fence_token == job.fence_token
+        assert finished.completed_at == attempt.finished_at
+
+    @pytest.mark.parametrize("outcome", [Outcome.SNOOZED, Outcome.RELEASED])
+    def test_a_requeued_attempt_does_not_count(self, outcome):
+        job = factories.running_job(attempt=3, max_attempts=3)
+        now = factories.server_now()
+
+        assert [row.status for row in end(connection, job, outcome, delay=MINUTE, now=now)] == [
+            "retryable"
+        ]
+
+        job.refresh_from_db()
+        assert (job.status, job.attempt, job.claims) == (JobStatus.RETRYABLE, 2, 3)
+        assert job.scheduled_at == now + MINUTE
+        assert JobAttempt.objects.get(claim=3).outcome == outcome
+
+    def test_a_released_job_keeps_its_position_before_the_backlog(self):
+        first, *_ = [factories.pending_job() for _ in range(3)]
+        (claimed,) = claim_jobs(connection, limit=1).jobs
+
+        end(connection, claimed, Outcome.RELEASED, delay=timedelta(0))
+
+        assert claimed.id == first.id
+        assert [job.id for job in claim_jobs(connection, limit=1).jobs] == [first.id]
+
+    def test_a_snoozed_job_can_be_claimed_again_with_the_same_attempt(self):
+        job = factories.running_job(attempt=3, max_attempts=3)
+        end(connection, job, Outcome.SNOOZED, delay=timedelta(0))
+
+        stage_jobs(connection, limit=10)
+        (claimed,) = claim_jobs(connection).jobs
+
+        assert (claimed.attempt, claimed.claims) == (3, 4)
+
+    def test_a_handler_may_cancel(self):
+        job = factories.running_job()
+
+        assert [row.status for row in end(connection, job, Outcome.CANCELLED)] == ["cancelled"]
+
+        assert CompletedJob.objects.get().status == JobStatus.CANCELLED
+        assert JobAttempt.objects.get().outcome == "cancelled"
+
+    @pytest.mark.parametrize(
+        "outcome", [Outcome.FAILED, Outcome.TIMEOUT, Outcome.SNOOZED, Outcome.RELEASED]
+    )
+    def test_a_requested_cancellation_wins_however_the_attempt_ends(self, outcome):
+        job = factories.running_job(cancel_requested=True)
+
+        assert [row.status for row in end(connection, job, outcome)] == ["cancelled"]
+
+        assert CompletedJob.objects.get().status == JobStatus.CANCELLED
+        assert JobAttempt.objects.get().outcome == "cancelled"
+
+    def test_a_cancellation_that_is_just_being_requested_is_not_missed(self, connect, background):
+        job = factories.running_job()
+        canceller, finisher, observer = connect(), connect(), connect()
+        with canceller.transaction():
+            canceller.execute("UPDATE jobs_active SET cancel_requested = true")
+            ending = background(end, finisher, job)
+            wait_until_blocked(observer, finisher)
+
+        assert [row.status for row in ending.result()] == ["cancelled"]
+        assert not ActiveJob.objects.exists()
+
+    def test_many_endings_of_all_kinds_are_recorded_at_once(self):
+        outcomes = [Outcome.FAILED, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.TIMEOUT]
+        jobs = [factories.running_job() for _ in outcomes]
+        endings = [
+            Ending(id=job.id, fence_token=job.fence_token, outcome=outcome)
+            for job, outcome in zip(jobs, outcomes, strict=True)
+        ]
+
+        rows = end_attempts(connection, endings[::-1], worker_id=WORKER, **BACKOFF)
+
+        assert {row.id: row.status for row in rows} == dict(
+            zip(
+                [job.id for job in jobs],
+                ["failed", "retryable", "cancelled", "failed"],
+                strict=True,
+            )
+        )
+        assert JobAttempt.objects.count() == 4
+
+    def test_no_ending_is_no_error(self):
+        assert end_attempts(connection, [], worker_id=WORKER, **BACKOFF) == []

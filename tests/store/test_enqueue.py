@@ -14,7 +14,6 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.enqueue import (
     STRICT,
-    NewJob,
     copy_jobs,
     enqueue_job,
     enqueue_job_and_wake,
@@ -24,29 +23,13 @@ from django_pgjobs.store.enqueue import (
     reserve_ids,
 )
 from tests import factories
-from tests.fix_database import FIRST_EPOCHS, wait_until_blocked
+from tests.fix_database import wait_until_blocked
+from tests.store.access import database_with_first_epochs
+from tests.store.calls import new_job
+
+__all__ = ["database_with_first_epochs"]
 
 MINUTE = timedelta(minutes=1)
-
-
-@pytest.fixture(autouse=True)
-def database_access(request):
-    request.getfixturevalue("tables" if "connect" in request.fixturenames else "db")
-    yield
-    factories.query_value(FIRST_EPOCHS)
-
-
-def new_job(**values):
-    defaults = {
-        "job_name": "tests.noop",
-        "queue": "default",
-        "tenant_id": 0,
-        "priority": 0,
-        "payload": "{}",
-        "payload_version": 1,
-        "max_attempts": 3,
-    }
-    return NewJob(**{**defaults, **values})
 
 
 def by_single(connection, job):

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from django.db import connection, transaction
 from django.db import connection as site
-from django.db import transaction
 from psycopg import errors
 
 from django_pgjobs import get_job, job, monitoring, operations
@@ -16,10 +16,12 @@ from django_pgjobs.maintenance.partitions import IdRangeKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.internal import IdRange
 from django_pgjobs.store.execute import run
+from django_pgjobs.store.history import read_lifetimes
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 from django_pgjobs.store.shards.ids import find_known_ids
 from django_pgjobs.store.sql.expansion import expand
 from tests import factories
+from tests.store.rows import HOUR, PAST
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -189,3 +191,12 @@ def test_hints_are_renewed_daily_and_leave_with_their_partition(old, connection)
     assert [measure(connection, partitions_per_run=1).is_full for _ in range(2)] == [True, False]
     ranges = IdRange.objects.exclude(first_id=None).values_list("first_id", "last_id")
     assert sorted(set(ranges)) == [(old, old), (old + 1, old + 1), (moved, moved)]
+
+
+def test_the_period_to_search_spans_all_jobs_even_after_the_clock_was_set_back():
+    first = factories.completed_job(created_at=PAST + HOUR, completed_at=PAST)
+    last = factories.dead_job(completed_at=PAST + 2 * HOUR)
+
+    period = read_lifetimes(connection, [first.id, last.id])
+
+    assert (period["since"], period["until"]) == (PAST, last.completed_at)

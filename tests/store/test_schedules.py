@@ -10,6 +10,7 @@ from django.db import connection
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.database.plans import nodes
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store import schedules
 from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.monitoring.lists import list_runs
 from django_pgjobs.store.schedules import (
@@ -25,16 +26,14 @@ from django_pgjobs.store.schedules import (
 from tests import factories
 from tests.fix_database import wait_until_blocked
 from tests.invariants import check_invariants
+from tests.store import calls
+from tests.store.access import database_access
+from tests.store.calls import claim_jobs, complete, firing
+from tests.store.rows import PAST, select
 
-from .calls import claim_jobs, complete, firing
-from .rows import select
+__all__ = ["database_access"]
 
 MINUTE = timedelta(minutes=1)
-
-
-@pytest.fixture(autouse=True)
-def database_access(request):
-    request.getfixturevalue("tables" if "connect" in request.fixturenames else "db")
 
 
 def due(connection, **values):
@@ -394,3 +393,14 @@ def test_a_schedules_priority_of_zero_overrides_that_of_its_job():
     fire_slots(connection, [firing(schedule, None, priority=5)])
 
     assert ActiveJob.objects.get().priority == 0
+
+
+def test_schedules_that_fire_at_the_same_time_keep_their_own_options():
+    firings = [
+        calls.firing(factories.CronScheduleFactory(job_name=name), PAST, queue=name)
+        for name in "ab"
+    ]
+
+    schedules.fire_slots(connection, firings)
+
+    assert select("job_name, queue_name", "jobs_active") == [("a", "a"), ("b", "b")]

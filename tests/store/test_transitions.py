@@ -18,8 +18,7 @@ from django_pgjobs.store.gates.dependencies import hold_dependents
 from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
 from tests.invariants import check_invariants
-
-from .calls import claim_jobs, complete, end, reap
+from tests.store.calls import claim_jobs, complete, end, new_job, reap
 
 PAST = timedelta(minutes=-1)
 LAST = {"attempt": 3, "max_attempts": 3}
@@ -235,8 +234,6 @@ def test_an_attempt_that_is_not_running_cannot_be_ended(connection, start):
 def test_a_job_that_waits_for_its_retry_keeps_its_key(connection):
     """So a second one cannot overtake it, and neither gets stuck."""
     from django_pgjobs.producer.enqueueing import enqueue_one
-
-    from .test_enqueue import new_job
 
     first = enqueue_one(new_job(idempotency_key="k"))
     (claimed,) = claim_jobs(connection).jobs

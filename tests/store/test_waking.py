@@ -12,7 +12,7 @@ from django_pgjobs.store.claim import (
     wake_idle_workers,
 )
 from tests import factories
-from tests.producer.test_waking import add_worker
+from tests.producer.notifications import add_worker
 
 
 class TestWakeIdleWorkers:

@@ -8,10 +8,13 @@ from typing import Any
 
 import psycopg
 
+from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.store.claim import ClaimedJob
 from django_pgjobs.store.finish import Success, complete_jobs
+from django_pgjobs.worker.claim import chores
 from django_pgjobs.worker.claim.queue_order import QueueOrder
 from django_pgjobs.worker.claim.tenant_walk import TenantWalker
+from tests.factories import WORKER
 
 Connection = psycopg.Connection[Any]
 
@@ -63,3 +66,7 @@ def configure(
         "max_concurrent_jobs = excluded.max_concurrent_jobs",
         [tenant, weight, boost, cap],
     )
+
+
+def orphans():
+    return chores.OrphanedClaims(WORKER, PgJobsSettings(statement_timeout=timedelta(minutes=5)))

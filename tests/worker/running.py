@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
+import pytest
+
 from django_pgjobs.conf import get_settings
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.store.finish import Success
+from django_pgjobs.worker.attempts import AttemptsInFlight
+from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from tests.worker.finishing import claim, write
 
 #: Shared, because each has a thread that wakes every second until it is stopped.
 WATCH = DeadlineWatch()
@@ -25,3 +33,25 @@ def success_of(job_id, fence_token, result):
     return Success(
         job_id, fence_token, result, overrides_cancellation=get_settings().exact_outcomes
     )
+
+
+def call_handler(attempt):
+    return run_attempt(attempt, registry)
+
+
+@pytest.fixture
+def run(connect, declare):
+    """Return a function that runs a handler's job to its end, and lists its failed outcomes."""
+    session = connect()
+
+    def run(handler, **options):
+        declare(name="tests.excused", **{"max_attempts": 2, **options})(handler).enqueue()
+        with ThreadPoolExecutor(1) as thread:
+            for _ in range(20):
+                if ActiveJob.objects.update(status="pending"):
+                    attempt = claim(session)
+                    outcome = thread.submit(run_attempt, attempt, registry).result()
+                    write(AttemptsInFlight({"threads": Load(1)}), [(attempt, outcome)])
+        return list(JobAttempt.objects.order_by("claim").values_list("outcome", flat=True))
+
+    return run

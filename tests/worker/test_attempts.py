@@ -4,31 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from dataclasses import replace
 
 import pytest
 
 from django_pgjobs.definitions.attempts.context import StopReason, tell_to_stop
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Ending
-from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of, line_up, take_all
+from django_pgjobs.worker.attempts import AttemptsInFlight, line_up, take_all
 from django_pgjobs.worker.capacity import Load
-from tests.factories import WORKER
-from tests.worker.test_execution import attempt_of
-
-
-def new_attempt(number=1, *, stopping=None, is_chunked=False, pool="threads", **fields):
-    job = replace(attempt_of().job, id=number, fence_token=number, **fields)
-    context = context_of(job, WORKER, stopping or threading.Event(), is_chunked=is_chunked)
-    return Attempt(job, context, pool)
-
-
-def chunk_of(*members):
-    """Return the attempts of one handler call, given the fields of each job."""
-    chunk = [new_attempt(n, is_chunked=True, **fields) for n, fields in enumerate(members, 10)]
-    for attempt in chunk:
-        attempt.chunk = chunk
-    return chunk
+from tests.worker.attempts import chunk_of, new_attempt
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from django_pgjobs.models import CronSchedule, JobWorker
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from django_pgjobs.worker.checkups import Checkup
 from tests import factories
-from tests.administration.test_declared_schedules import JOB, code
-from tests.observability.test_behind_a_pooler import output_of
+from tests.administration.schedule_code import JOB, code
+from tests.observability.findings import output_of
 
 pytestmark = pytest.mark.usefixtures("tables")
 

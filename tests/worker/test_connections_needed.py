@@ -8,39 +8,14 @@ from pathlib import Path
 import pytest
 from django.db import connections
 
-from django_pgjobs.conf import PgJobsSettings, get_settings
-from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.pools import PROCESSES, THREADS
+from django_pgjobs.conf import get_settings
+from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.management.preflight import explain_shortage
 from django_pgjobs.observability.database import live_checks
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
-from django_pgjobs.worker.worker import WorkerOptions
-
-
-def declaring(*, is_async=False, pool=None):
-    """Return a registry of one job."""
-
-    def plain(): ...
-
-    async def coroutine(): ...
-
-    registry = Registry()
-    registry.add(JobDefinition(name="job", function=coroutine if is_async else plain, pool=pool))
-    return registry
-
-
-def options(pool=THREADS, **values):
-    return WorkerOptions(
-        queues=None,
-        is_strict=False,
-        concurrency=7,
-        async_concurrency=500,
-        process_concurrency=3,
-        pool=pool,
-        settings=PgJobsSettings.from_mapping(values),
-    )
+from tests.worker.registries import declaring, options
 
 
 @pytest.mark.parametrize(

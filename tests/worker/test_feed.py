@@ -19,15 +19,16 @@ from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.worker import Worker
 from tests import factories
 from tests.factories import pending_job, pending_jobs
-from tests.producer.test_waking import listen
+from tests.producer.notifications import listen
 from tests.store import calls, rows
 from tests.store.rows import HOUR, select
-from tests.worker.test_bypass import options_of
-from tests.worker.test_finisher import ending_of
-from tests.worker.test_measurements import totals
+from tests.worker.counts import totals
+from tests.worker.finishing import ending_of
+from tests.worker.stepped import options_of
 from tests.worker.turns import registry_of
 
 __all__ = ["listen"]
+
 
 ONE = (Limit("bank", at_a_time=1),)
 

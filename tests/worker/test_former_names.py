@@ -16,7 +16,7 @@ from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.finish.tally import Tally
 from tests import factories
-from tests.worker.test_tally import claimed, counts, ending
+from tests.worker.counts import claimed, counts, ending
 
 
 def echo(value=None):

@@ -17,12 +17,11 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.fix_workers import PATIENCE
-from tests.worker import test_reports
+from tests.worker.attempts import attempt_of
+from tests.worker.in_process import MOMENT, wait_for_all, worker
 from tests.worker.running import run_attempt
-from tests.worker.test_execution import attempt_of
-from tests.worker.test_reports import MOMENT, wait_for_all
 
-worker = test_reports.worker
+__all__ = ["worker"]
 
 
 class Upload:

@@ -17,8 +17,8 @@ from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.execution import record_starts
 from tests.app.jobs import noop
 from tests.store import calls
-from tests.worker.test_finisher import claim, write
-from tests.worker.test_orphans import orphans
+from tests.worker.claims import orphans
+from tests.worker.finishing import claim, write
 
 
 def reap(connection, claimed):

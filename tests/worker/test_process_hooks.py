@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import threading
 
 import pytest
@@ -14,6 +13,7 @@ from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.process_hooks import prepare_process
 from django_pgjobs.worker.worker import StopReason, Worker
+from tests.acceptance.workers import add_hook
 from tests.app.jobs import Broken, noop
 from tests.worker.options import worker_options
 from tests.worker.turns import registry_of
@@ -23,17 +23,6 @@ from tests.worker.turns import registry_of
 def _forget_hooks():
     yield
     hooks.clear()
-
-
-def add_hook(processes, *, failing_calls, **settings):
-    """Give the processes a hook. Return a file that gets a character for each call."""
-    calls = processes.folder / "calls"
-    processes.environment.update(
-        PGJOBS_TEST_SETTINGS=json.dumps({"JOB_MODULES": ["tests.worker.hooked"], **settings}),
-        HOOK_CALLS=str(calls),
-        HOOK_FAILURES=failing_calls,
-    )
-    return calls
 
 
 @pytest.mark.django_db

@@ -22,8 +22,8 @@ from django_pgjobs.worker.run.outcomes.failures import process_died
 from tests import factories
 from tests.observability.backlogs import health_of
 from tests.store import calls
-from tests.worker.test_finisher import claim
-from tests.worker.test_free_retries import call_handler
+from tests.worker.finishing import claim
+from tests.worker.running import call_handler
 
 
 class LateSignal(threading.Event):

@@ -18,10 +18,10 @@ from django_pgjobs.worker.watchdog import VitalThread
 from django_pgjobs.worker.worker import StopReason, Worker
 from tests import factories
 from tests.fix_workers import PATIENCE, wait_until
+from tests.worker.attempts import new_attempt
+from tests.worker.in_process import die
 from tests.worker.options import worker_options
-from tests.worker.test_attempts import new_attempt
-from tests.worker.test_pool_routing import registry_of
-from tests.worker.test_watchdog import die
+from tests.worker.registries import registry_of
 
 
 @pytest.fixture

@@ -9,10 +9,7 @@ from contextvars import ContextVar
 import pytest
 
 from django_pgjobs.worker.watchdog import VitalThread, thread_deaths
-
-
-def die():
-    raise ValueError("for a test")
+from tests.worker.in_process import die
 
 
 def leave():

@@ -39,7 +39,7 @@ def no_threads() -> Iterator[None]:
 def pool() -> None:
     """The process pool cannot start the thread of a runner."""
     from tests.acceptance.jobs import grow
-    from tests.worker.test_processes import attempt_of, make_pool
+    from tests.worker.process_pool import attempt_of, make_pool
 
     pool = make_pool(lambda attempt, outcome: None)
     with pytest.raises(RuntimeError, match="thread"), no_threads():

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import psycopg
+import pytest
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
@@ -95,3 +96,8 @@ class Turns:
             done += jobs
             self.end(*jobs)
         raise AssertionError(f"It does not come to an end: {len(done)} jobs.")
+
+
+@pytest.fixture
+def worker(connection):
+    return Turns(connection, registry_of())

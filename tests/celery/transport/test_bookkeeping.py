@@ -18,18 +18,19 @@ from django_pgjobs.celery import connections as own
 from django_pgjobs.celery import shared_connections
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.poolers import read_backend
+from tests.celery.transport.workers import configure, events
 from tests.fix_workers import PATIENCE, wait_until
 
-from . import tasks, test_worker, untidy
+from . import tasks, untidy
 
-events = test_worker.events
+__all__ = ["events"]
 
 
 @pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.parametrize("pool", ["prefork", "threads"])
 def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events, pool):
-    test_worker.configure(processes, accept_content=["json"], worker_concurrency=1)
+    configure(processes, accept_content=["json"], worker_concurrency=1)
     options = ["--pool", pool, "--without-mingle", "--without-gossip"]
     processes.start("-A", untidy.__name__, "worker", *options, module="celery")
 
@@ -52,7 +53,7 @@ def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events
 @pytest.mark.process
 @pytest.mark.slow
 def test_a_chain_continues_in_pgjobs_worker_too(processes, events):
-    test_worker.configure(processes, imports=[untidy.__name__], worker_concurrency=1)
+    configure(processes, imports=[untidy.__name__], worker_concurrency=1)
     states = ["without autocommit", "begun", "in a block"]
     results = [(untidy.leave.si(state) | tasks.add.s(2)).delay() for state in states]
 

@@ -14,10 +14,10 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models.celery import CeleryBusMessage
 from django_pgjobs.store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
+from tests.celery.transport.roles import acting_as
 from tests.fix_workers import PATIENCE, wait_until
 
 from . import tasks
-from .test_roles import acting_as
 
 
 @pytest.fixture

@@ -15,54 +15,24 @@ from kombu import Queue
 from kombu.exceptions import ContentDisallowed
 
 from django_pgjobs import operations
-from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
+from django_pgjobs.models import CompletedJob, JobAttempt, JobWorker
 from tests.app.jobs import noop
+from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
 from tests.fix_workers import state_of, wait_until
 
-from . import tasks, test_worker
-from .test_worker import configure, error_of
+from . import tasks
+
+__all__ = ["events", "start"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-events = test_worker.events
 thorough = pytest.mark.thorough
 
 OTHER_POOLS = ("threads", "solo", "gevent", "eventlet")
 
 
-@pytest.fixture
-def start(processes, events, quiet_bus):
-    def start(*options, **durations):
-        conf = json.loads(processes.environment["CELERY_TEST_CONF"])
-        configure(processes, **conf | {"accept_content": ["json"]})
-        command = ["-A", tasks.__name__, "worker", "-l", "INFO", "--without-mingle", *options]
-        worker = processes.start(*command, module="celery", durations=durations)
-        processes._wait_for_line(worker, " ready.")
-        return worker
-
-    return start
-
-
-def job_of(result):
-    return ActiveJob.objects.get(meta__celery=result.id)
-
-
-def ended(result):
-    return wait_until(CompletedJob.objects.filter(meta__celery=result.id).first, "the job ends")
-
-
 def serves(queue):
     return any(queue in worker.queues for worker in JobWorker.objects.all())
-
-
-def hang(events):
-    """Return the result and the process of a task that has started and never returns."""
-    before = len(events("hang"))
-    signature = tasks.hang.s()
-    signature.stamp(kind="hung")
-    result = signature.apply_async(link_error=tasks.on_error.s())
-    ((pid, _),) = wait_until(lambda: events("hang")[before:], "the task starts")
-    return result, pid
 
 
 @pytest.mark.essential

@@ -15,17 +15,17 @@ from django import db
 
 from django_pgjobs import operations
 from django_pgjobs.models import CompletedJob, JobWorker
+from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
 from tests.fix_database import url_of
 from tests.fix_workers import wait_until
 from tests.shards import conftest as sharding
 
-from . import tasks, test_celery_worker
-from .test_celery_worker import ended, hang, job_of
-from .test_worker import configure, error_of
+from . import tasks
+
+__all__ = ["events", "start"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
 
-events, start = test_celery_worker.events, test_celery_worker.start
 addresses, shards = sharding.addresses, sharding.shards
 
 

@@ -7,15 +7,16 @@ import re
 import pytest
 
 from django_pgjobs.models.celery import CeleryBusMessage
-from tests.acceptance.test_connections_process import PURPOSES, STANDBY
+from tests.acceptance.workers import PURPOSES, STANDBY
+from tests.celery.transport.workers import configure, events
 from tests.fix_database import url_of
 from tests.fix_workers import PATIENCE, running_processes, wait_until
 
-from . import tasks, test_worker
+from . import tasks
+
+__all__ = ["events"]
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.usefixtures("events")]
-
-events = test_worker.events
 
 
 @pytest.fixture
@@ -26,7 +27,7 @@ def processes(role, connection, tmp_path):
 
 
 def start(processes, *, children):
-    test_worker.configure(processes, accept_content=["json"], worker_concurrency=children)
+    configure(processes, accept_content=["json"], worker_concurrency=children)
     return processes.start("-A", tasks.__name__, "worker", module="celery")
 
 

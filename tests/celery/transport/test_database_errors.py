@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.producer.test_database_errors import request
+from tests.producer.database_errors import request
 
 from . import tasks
 

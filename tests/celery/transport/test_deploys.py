@@ -8,14 +8,14 @@ import signal
 import pytest
 
 from django_pgjobs.models import JobAttempt
-from tests.acceptance.test_deploys_process import kill_and_reap, wait_for_heartbeats
+from tests.acceptance.workers import kill_and_reap, wait_for_heartbeats
+from tests.celery.transport.workers import configure, events, job_of, start
 from tests.fix_workers import wait_until
 
 from . import tasks
-from .test_celery_worker import events, job_of, start
-from .test_worker import configure
 
 __all__ = ["events", "start"]
+
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import zlib
 from collections import OrderedDict
 from datetime import date, timedelta
 from decimal import Decimal
@@ -13,7 +12,6 @@ from uuid import uuid4
 import pytest
 from celery import chord, group
 from django.core.management import call_command
-from django.db import connection
 from kombu import serialization
 from kombu.utils import json
 
@@ -30,15 +28,15 @@ from django_pgjobs.store.administer import Cause
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.admin.conftest import url
+from tests.celery.transport.personal_data import EMAIL, FORMATS, tables_with, waiting, wire
+from tests.celery.transport.roles import acting_as
 from tests.store import rows
 
 from . import tasks
-from .test_roles import acting_as
+
+__all__ = ["wire"]
 
 pytestmark = pytest.mark.django_db
-
-EMAIL = "jane@example.com"
-FORMATS = ["pickle gzip", "json", "json bzip2", "pickle", "yaml", "packed"]
 
 
 def add_user():
@@ -52,10 +50,6 @@ def _configured(app, settings, monkeypatch):
     settings.PGJOBS = {**settings.PGJOBS, "META_PROCESSORS": [f"{__name__}.add_user"]}
     # It declares the hooks.
     run_jobs()
-
-
-def waiting():
-    return tasks.keep.s(EMAIL).set(countdown=600)
 
 
 @pytest.fixture(params=["the hook runs afterward", "the hook runs meanwhile"])
@@ -72,18 +66,6 @@ def erase(request):
         assert tables_with(EMAIL) == []
 
     return erase
-
-
-def tables_with(text):
-    found = []
-    with connection.cursor() as cursor:
-        for table in connection.introspection.table_names(cursor):
-            cursor.execute(
-                f"SELECT FROM {table} AS row WHERE row::text LIKE ANY (%s)",
-                [[f"%{text}%", f"%{text.encode().hex()}%"]],
-            )
-            found += [table] * cursor.rowcount
-    return found
 
 
 def test_the_hook_is_not_counted():
@@ -179,21 +161,6 @@ def test_the_admin_role_can_erase_an_encrypted_task(settings, admin_client):
     assert admin_client.get(url("completedjob", "change", job.pk)).status_code == 200
     run_jobs()
     assert result.state == "REVOKED"
-
-
-@pytest.fixture(params=FORMATS)
-def wire(request, app, monkeypatch):
-    """Return the options for a serializer and a compression."""
-    serialization.register(
-        "packed",
-        lambda value: zlib.compress(json.dumps(value).encode()),
-        lambda data: json.loads(zlib.decompress(data)),
-        "application/x-packed",
-        "binary",
-    )
-    monkeypatch.setitem(app.conf, "accept_content", ["json", "pickle", "yaml", "packed"])
-    yield dict(zip(("serializer", "compression"), request.param.split(), strict=False))
-    serialization.unregister("packed")
 
 
 def erased(**person):

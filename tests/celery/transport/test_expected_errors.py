@@ -19,12 +19,12 @@ from django_pgjobs.states import EXPECTED
 from django_pgjobs.store.monitoring.errors import list_dead_jobs
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import url
+from tests.celery.transport.workers import configure, error_of, events, start
 from tests.factories import CompletedJobFactory
 
-from . import tasks, test_celery_worker
-from .test_worker import configure, error_of
+from . import tasks
 
-events, start = test_celery_worker.events, test_celery_worker.start
+__all__ = ["events", "start"]
 
 
 def is_reported(name):

@@ -5,13 +5,14 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.models import JobAttempt
+from tests.acceptance.workers import add_hook
+from tests.celery.transport.workers import events, start
 from tests.fix_workers import PATIENCE, wait_until
-from tests.worker.test_process_hooks import add_hook
 
 from . import tasks
-from .test_celery_worker import events, start
 
 __all__ = ["events", "start"]
+
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

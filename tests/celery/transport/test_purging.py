@@ -17,15 +17,16 @@ from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.celery import CeleryChord
 from django_pgjobs.testing import run_jobs
+from tests.celery.transport.personal_data import EMAIL, tables_with, waiting, wire
+from tests.celery.transport.roles import acting_as
+from tests.celery.transport.workers import error_of, events, start
 from tests.fix_workers import wait_until
 from tests.shards import conftest as sharding
 
-from . import tasks, test_celery_worker, test_erasing
-from .test_erasing import EMAIL, tables_with, waiting
-from .test_roles import acting_as
-from .test_worker import error_of
+from . import tasks
 
-events, start, wire = test_celery_worker.events, test_celery_worker.start, test_erasing.wire
+__all__ = ["events", "start", "wire"]
+
 addresses, shards = sharding.addresses, sharding.shards
 
 

@@ -13,7 +13,7 @@ from django_pgjobs.celery.running.lifecycle import CeleryExtension, install
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.options import connections_needed
 from tests.fix_workers import PATIENCE
-from tests.worker.test_connections_needed import options
+from tests.worker.registries import options
 
 
 @pytest.mark.parametrize("contested", [SETTLE, "shop.add"])

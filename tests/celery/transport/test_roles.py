@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-
 import pytest
 from django.db import DataError, ProgrammingError, connection, transaction
 from django.db.backends.signals import connection_created
@@ -12,23 +10,10 @@ from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import run_jobs
 from tests import factories
-from tests.security.test_roles import create_role
+from tests.celery.transport.roles import acting_as, execute
+from tests.security.roles import create_role
 
 from . import tasks
-
-
-def execute(query):
-    with connection.cursor() as cursor:
-        cursor.execute(query)
-
-
-@contextmanager
-def acting_as(role):
-    with connection.cursor() as cursor:
-        name = create_role(cursor, role)
-    execute(f"SET LOCAL ROLE {name}; SET LOCAL app.tenant_id = 0")
-    yield
-    execute("RESET ROLE")
 
 
 @pytest.mark.django_db

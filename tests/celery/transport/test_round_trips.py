@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from celery import chord
 
-from tests.producer.test_round_trips import count_round_trips
+from tests.producer.round_trips import count_round_trips
 
 from . import tasks
 

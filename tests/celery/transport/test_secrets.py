@@ -9,7 +9,9 @@ from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from tests.management.calls import run
-from tests.security.test_secret_paths import LINK, first_warning, summaries  # noqa: F401
+from tests.security.secret_links import LINK, first_warning, summaries
+
+__all__ = ["first_warning"]
 
 
 @pytest.fixture

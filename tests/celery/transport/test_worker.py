@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 
 import pytest
@@ -11,37 +10,14 @@ from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostErr
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
+from tests.celery.transport.workers import configure, error_of, events
 from tests.fix_workers import PATIENCE, wait_until
 
 from . import tasks
 
+__all__ = ["events"]
+
 pytestmark = [pytest.mark.process, pytest.mark.slow]
-
-
-@pytest.fixture
-def events(processes, tmp_path):
-    """Point the processes at the project. Return a function that reads what its tasks noted."""
-    file = tmp_path / "events"
-    file.touch()
-    processes.environment |= {
-        "DJANGO_SETTINGS_MODULE": f"{__package__}.settings",
-        "CELERY_TEST_EVENTS": str(file),
-        "CELERY_TEST_CONF": json.dumps({"worker_concurrency": 1}),
-    }
-
-    def read(*names):
-        lines = map(json.loads, file.read_text().split("\n")[:-1])
-        return [(pid, name) for pid, name, *_ in lines if not names or name in names]
-
-    return read
-
-
-def configure(processes, **conf):
-    processes.environment["CELERY_TEST_CONF"] = json.dumps(conf)
-
-
-def error_of(result):
-    return result.get(PATIENCE, propagate=False)
 
 
 def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):

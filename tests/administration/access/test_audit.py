@@ -1,0 +1,244 @@
+"""The audit log."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import pkgutil
+import socket
+
+import psycopg
+import pytest
+from django.contrib.auth.models import User
+from django.db import connections, transaction
+from django.urls import reverse
+
+from django_pgjobs import administration
+from django_pgjobs.administration import (
+    enqueueing,
+    erasure,
+    limits,
+    moves,
+    mutes,
+    operations,
+    rescheduling,
+    targets,
+)
+from django_pgjobs.administration.access.audit import audit_origin, record
+from django_pgjobs.administration.operations import steps
+from django_pgjobs.models import AuditEntry
+from tests import factories
+from tests.administration.actions import (
+    ACTS,
+    DEAD,
+)
+from tests.app.jobs import noop
+from tests.store.rows import FUTURE
+
+
+@pytest.fixture
+def anna(db):
+    return User.objects.create_superuser("anna")
+
+
+def entries():
+    """Return the audit log entries, oldest first."""
+    rows = AuditEntry.objects.order_by("id")
+    return [(row.actor, row.act, row.subject, row.jobs, row.reason) for row in rows]
+
+
+#: Functions that take an actor and change nothing.
+READS = {
+    "count_jobs",
+    "count_matching",
+    "find_batches",
+    "find_running",
+    "inspect_job",
+    "is_in_tenant_scope",
+    "is_own",
+    "is_visible",
+    "may",
+    "preview",
+    "preview_shard",
+    "require",
+    "start_inspection",
+    "tenants_of",
+    "within_reach",
+    # These are helpers of the operations.
+    "attribution",
+    "cancel_next_runs",
+    "name_of",
+    "record",
+    "record_jobs",
+}
+
+
+def functions_of_actors():
+    """Return the names of all public functions of the administration that take an actor."""
+    modules = pkgutil.walk_packages(administration.__path__, f"{administration.__name__}.")
+    return {
+        name
+        for module in (importlib.import_module(found.name) for found in modules)
+        for name, function in vars(module).items()
+        if inspect.isfunction(function)
+        and not name.startswith("_")
+        and "actor" in inspect.signature(function).parameters
+    }
+
+
+def test_every_function_that_changes_something_is_covered():
+    assert functions_of_actors() - READS == set(ACTS)
+
+
+@pytest.mark.parametrize("name", ACTS)
+def test_every_operation_is_logged_in_its_own_transaction(anna, name):
+    database, blocks = connections["default"], []
+
+    def note_transaction(execute, sql, *arguments):
+        if sql.startswith('INSERT INTO "admin_audit_log"'):
+            blocks.append(database.atomic_blocks[-1])
+        return execute(sql, *arguments)
+
+    with (outer := transaction.atomic()), database.execute_wrapper(note_transaction):
+        ACTS[name](anna)
+        written = entries()
+        transaction.set_rollback(True)
+
+    assert "anna" in {actor for actor, *_ in written}
+    assert blocks[-1] is not outer
+    assert entries() == []
+
+
+def test_an_entry_says_who_did_what_to_which_jobs_and_why(anna):
+    job = factories.pending_job(tenant_id=7)
+
+    operations.cancel(anna, [job.id], reason="Twice.")
+    operations.resume(None, factories.PausedQueueFactory(queue_name="email").pk)
+
+    assert entries() == [
+        ("anna", "cancel jobs", "", 1, "Twice."),
+        ("the system", "resume queue", "email", None, ""),
+    ]
+    first = AuditEntry.objects.earliest("id")
+    assert (first.details, first.tenants) == ({"ids": [job.id]}, [7])
+
+
+def test_an_entry_has_the_tenants_of_all_its_jobs(db):
+    operations.cancel(None, [factories.pending_job(tenant_id=one).id for one in (8, 0, 8)])
+
+    assert AuditEntry.objects.get().tenants == [0, 8]
+    assert record(None, "cancel jobs", tenants=[]).tenants == []
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["force_stop", "redrive_from_step", "send_message", "clone", "enqueue_job", "run_schedule"],
+)
+def test_an_entry_about_one_job_has_its_id_and_tenant(db, name):
+    ACTS[name](None)
+
+    entry, job_id = (
+        AuditEntry.objects.latest("pk"),
+        factories.query_value("SELECT currval('jobs_id')"),
+    )
+    assert (entry.details["ids"], entry.tenants) == ([job_id], [0])
+
+
+def test_an_entry_has_the_new_values(db):
+    time = "2100-01-01T00:00:00+00:00"
+
+    operations.pause(None, "email", until=FUTURE)
+    operations.pause_job(None, noop, until=FUTURE)
+    targets.set_target(None, "email", 60)
+    limits.override_limit(None, factories.LimitFactory().pk, "", concurrency=0, resume=True)
+    rescheduling.reschedule(None, ids := [factories.pending_job().pk], at=FUTURE)
+    moves.move(None, ids, job="tests.echo")
+
+    assert [(row.subject, row.details) for row in AuditEntry.objects.order_by("pk")] == [
+        ("email", {"until": time}),
+        (noop.name, {"until": time}),
+        ("email", {"target": "0:01:00"}),
+        ("bank", {"at_a_time_override": "0", "resume": "True"}),
+        ("", {"ids": ids, "at": time}),
+        ("", {"ids": ids, "job": "tests.echo"}),
+    ]
+
+
+def test_a_duplicate_message_is_not_logged(db):
+    job = factories.pending_job()
+
+    sent = [steps.send_message(None, job.pk, "decision", key="k") for _ in range(2)]
+
+    assert (sent, entries()) == (
+        [True, False],
+        [("the system", "send message", "decision", 1, "")],
+    )
+
+
+def test_a_purge_by_filter_records_its_reason(db):
+    factories.dead_job()
+
+    list(operations.iter_purges(None, DEAD, reason="Test data."))
+
+    assert entries() == [("the system", "purge jobs", "", 1, "Test data.")]
+
+
+def test_running_a_job_again_is_logged_as_a_stop_and_a_redrive(db):
+    operations.force_stop(None, factories.running_job().pk, run_again=True, reason="Hung.")
+
+    assert entries() == [
+        ("the system", action, "", 1, "Hung.") for action in ("force stop job", "redrive jobs")
+    ]
+
+
+def test_the_entry_of_an_enqueue_says_if_it_was_a_duplicate(db):
+    for _ in range(2):
+        enqueueing.enqueue_job(None, noop, {}, idempotency_key="k")
+
+    assert [row.details["created"] for row in AuditEntry.objects.order_by("id")] == [True, False]
+
+
+def test_an_entry_counts_all_jobs_and_lists_the_first_thousand(db):
+    entry = record(None, "cancel jobs", ids=range(1_001))
+
+    assert (entry.jobs, entry.details["ids"]) == (1_001, list(range(1_000)))
+
+
+def test_an_origin_applies_only_inside_its_block(db):
+    with audit_origin("outer"):
+        with audit_origin("inner"):
+            assert record(None, "pause queue").origin == "inner"
+        assert record(None, "pause queue").origin == "outer"
+    assert record(None, "pause queue").origin == socket.gethostname()
+
+
+def test_a_configuration_change_in_the_admin_is_logged(anna, client):
+    client.force_login(anna)
+    address = reverse("admin:django_pgjobs_tenantconfig_add")
+
+    client.post(address, {"tenant_id": 7, "quota_weight": 20, "priority_boost": 0})
+
+    assert entries() == [("anna", "change tenant", "7", None, "")]
+    assert AuditEntry.objects.get().details == {"tenant_id": "7", "quota_weight": "20"}
+
+
+def test_an_operation_that_changes_nothing_is_not_logged(anna):
+    operations.cancel(anna, [1])
+    operations.redrive(anna, [1])
+    operations.purge(anna, [1])
+    operations.resume(anna, "email")
+    moves.move(anna, [1], queue="email")
+    mutes.unmute(anna, "ab12")
+    erasure.erase(anna, erasure.Person(tag="nobody"))
+
+    assert entries() == []
+
+
+@pytest.mark.parametrize(
+    "act", ["UPDATE admin_audit_log SET actor = 'otto'", "DELETE FROM admin_audit_log"]
+)
+def test_audit_entries_cannot_be_changed_or_deleted(connection, act):
+    record(None, "pause queue", "email")
+
+    with pytest.raises(psycopg.errors.InsufficientPrivilege, match="changed or deleted"):
+        connection.execute(act)

@@ -1,0 +1,26 @@
+"""Send an email, and attempt its delivery."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from django.core import mail
+
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.testing import advance, run_jobs
+
+ANN, BOB, CAT = "ann@example.com", "bob@example.com", "cat@example.com"
+
+
+def send(*to, **options):
+    return mail.send_mail("Hi", "Private", None, to or [ANN], **options)
+
+
+def attempt():
+    advance(timedelta(hours=1))
+    run_jobs(raise_errors=False)
+    return (ActiveJob.objects.first() or CompletedJob.objects.get()).status
+
+
+def recipients(server):
+    return [envelope.rcpt_tos for envelope in server.received]

@@ -1,0 +1,39 @@
+"""What gates add to the cost of statements."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.sql.statements import BY_NAME
+
+
+class TestCosts:
+    """Guards against implementations that would be correct but slow."""
+
+    def test_the_tables_of_jobs_have_no_trigger(self, connection):
+        """Each enqueue would pay for one, even if its condition were never true."""
+        query = "SELECT tgname FROM pg_trigger WHERE tgrelid::regclass::text LIKE 'jobs%'"
+
+        assert connection.execute(query).fetchall() == []
+
+    def test_a_completion_learns_from_its_own_row_whether_others_wait(self):
+        """A join with the deleted rows doubles its cost."""
+        code = BY_NAME["finish/complete_jobs"].code
+        _, _, result = code.rpartition("RETURNING")
+
+        assert "batch_id" in result
+        assert "JOIN" not in result
+        assert not re.search("job_(dependencies|places|seats)", code)
+
+    @pytest.mark.parametrize("name", ["gates/take_permits", "gates/unblock_limits"])
+    def test_the_start_of_a_period_is_found_in_the_index(self, connection, name):
+        """With clock_timestamp() in the condition, all older uses would be read."""
+        text, parameters = BY_NAME[name].numbered
+        connection.execute("SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off")
+        connection.execute(f"PREPARE asked AS {text}")
+
+        plan = connection.execute(f"EXPLAIN EXECUTE asked({','.join(['NULL'] * len(parameters))})")
+
+        assert any(re.search("Index Cond: .*used_at >", line) for (line,) in plan)

@@ -1,0 +1,301 @@
+"""One slot of the process pool: what it tells its child process, and when it replaces that."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from datetime import timedelta
+from time import monotonic
+from types import SimpleNamespace
+
+import pytest
+
+from django_pgjobs.definitions.attempts.context import (
+    StopReason,
+    mark_cancelled,
+    reported_progress,
+    tell_to_stop,
+)
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.states import SUSPECT_AFTER
+from django_pgjobs.store.finish import EndedJob
+from django_pgjobs.worker.pools.messages import TimeLimits
+from django_pgjobs.worker.pools.process_runner import ProcessRunner
+from tests.fix_workers import PATIENCE, wait_until
+from tests.worker import child_jobs
+from tests.worker.attempts import new_attempt
+from tests.worker.in_process import heard
+from tests.worker.process_pool import GRACE, OPTIONS
+from tests.worker.watches import ManualWatch
+
+__all__ = ["heard"]
+
+
+NUMBERS = itertools.count(1)
+
+
+def attempt_of(name, *, losses=0, **arguments):
+    payload = json.dumps(arguments)
+    return new_attempt(
+        next(NUMBERS), pool="processes", job_name=name, payload=payload, losses=losses
+    )
+
+
+class Slot:
+    """A runner, and the thread in which the pool would call it."""
+
+    def __init__(self, thread):
+        child_jobs.register(registry := Registry())
+        self.watch = ManualWatch()
+        self.runner = ProcessRunner(OPTIONS, registry, self.watch)
+        self._thread = thread
+
+    def prepare(self):
+        return self._thread.submit(self.runner.prepare).result(PATIENCE)
+
+    def run(self, attempt):
+        return self._thread.submit(self._run, attempt).result(PATIENCE)
+
+    def hang(self, name="hang", **arguments):
+        """Return an attempt whose handler has started, and the future of its outcome."""
+        attempt = attempt_of(name, **arguments)
+        outcome = self._thread.submit(self._run, attempt)
+        progress = wait_until(lambda: reported_progress(attempt.context), "the job is sent")
+        wait_until(lambda: progress.latest == (0, 5, "Waiting"), "its progress arrives")
+        return attempt, outcome
+
+    def _run(self, attempt):
+        self.runner.run(attempt)
+        if attempt.report:
+            attempt.report(EndedJob(attempt.job.id, "failed", None, attempt.outcome.outcome))
+        self.runner.let_child_report()
+        self.runner.recycle_if_needed(attempt)
+        return attempt.outcome
+
+
+@pytest.fixture(scope="module")
+def shared_slot():
+    with ThreadPoolExecutor(1) as thread:
+        yield (slot := Slot(thread))
+        slot.runner.close(within=0)
+
+
+@pytest.fixture
+def slot(shared_slot, monkeypatch):
+    """Return an idle slot. Its process may be that of an earlier test, which saves a start."""
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "tests.worker.child_settings")
+    yield shared_slot
+    if shared_slot.runner.is_busy:
+        shared_slot.runner._process.kill_group()
+
+
+def test_a_job_has_its_middleware_and_log_and_sends_its_own_signals(slot, heard):
+    success = slot.run(attempt := attempt_of("get_pid"))
+
+    assert int(success.result) == slot.prepare().pid
+    assert "The middleware has run." in success.log
+    assert not attempt.unsent_signals
+    assert attempt.end_leftovers
+    assert not slot.runner.is_busy
+
+
+def test_a_chunk_handler_gets_a_chunk_of_one(slot):
+    assert slot.run(attempt_of("count_jobs")).result == "1"
+
+
+def test_output_reaches_the_worker_before_the_outcome(slot):
+    attempt, texts = attempt_of("write"), []
+    attempt.context._sink = SimpleNamespace(
+        add=lambda output, section, text: texts.append(text), flush=lambda: True
+    )
+
+    assert slot.run(attempt).result == "true"
+    assert "".join(texts) == "firstlast"
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_process_ignores_stop_signals(slot, number):
+    assert slot.run(attempt_of("raise_signal", number=number)).outcome == "completed"
+
+
+def test_a_job_does_not_inherit_an_alarm(slot):
+    assert [slot.run(attempt_of("set_alarm")).result for _ in range(2)] == ["0", "0"]
+
+
+@pytest.mark.parametrize(("code", "exit_code"), [(None, "0"), (7, "7"), ("Failed.", "1")])
+def test_a_fork_exits_when_it_leaves_the_handler(slot, code, exit_code):
+    assert slot.run(attempt_of("fork", code=code)).result == exit_code
+
+
+def test_only_the_programs_that_other_jobs_cannot_use_are_killed(slot):
+    assert json.loads(slot.run(attempt_of("leave_programs")).result) == [-signal.SIGKILL, 0]
+
+
+def test_other_jobs_can_use_only_what_they_can_reach_from_a_module(slot):
+    assert json.loads(slot.run(attempt_of("list_shared")).result) == [
+        "consumer",
+        "future",
+        "thread",
+    ]
+
+
+def test_a_shared_task_is_neither_cancelled_nor_fenced(slot):
+    assert json.loads(slot.run(attempt_of("leave_tasks")).result) == [True, False]
+
+
+def test_progress_postpones_the_kill(slot, settings):
+    # The child's default timeout is an hour.
+    settings.PGJOBS = {"DEFAULT_TIMEOUT": 60}
+    attempt, outcome = slot.hang("extended", obeys=True)
+    (alarm,) = slot.runner._alarms
+
+    wait_until(lambda: slot.watch._pending[alarm] > monotonic() + 1800, "the kill is postponed")
+
+    mark_cancelled(attempt.context)
+    slot.runner.interrupt(attempt)
+    assert outcome.result(PATIENCE).outcome == "completed"
+
+
+def test_a_job_that_was_cancelled_or_withdrawn_does_not_start(slot):
+    cancelled, withdrawn = attempt_of("get_pid"), attempt_of("get_pid")
+    mark_cancelled(cancelled.context)
+    withdrawn.is_withdrawn = True
+
+    assert slot.run(cancelled).outcome == slot.run(withdrawn).outcome == "released"
+
+
+def test_each_cancellation_reaches_its_own_job_and_no_later_one(slot):
+    process = slot.prepare()
+    for _ in range(2):
+        attempt, outcome = slot.hang(obeys=True)
+        slot.runner.interrupt(attempt_of("hang"))
+        slot.watch.ring(within=2 * GRACE)
+        mark_cancelled(attempt.context)
+        slot.runner.interrupt(attempt)
+
+        assert outcome.result(PATIENCE).outcome == "completed"
+    assert process.is_alive
+
+
+def test_a_running_job_can_be_inspected(slot):
+    attempt, outcome = slot.hang(obeys=True)
+
+    wait_until(lambda: slot.runner.inspect(attempt).log, "the process answers")
+
+    assert "in hang" in slot.runner.inspect(attempt).stack
+    assert slot.runner.inspect(attempt_of("hang")) is None
+    assert reported_progress(attempt.context)._timeout == 3600
+    mark_cancelled(attempt.context)
+    slot.runner.interrupt(attempt)
+    outcome.result(PATIENCE)
+
+
+def test_a_shutdown_tells_the_handler_and_then_requeues_its_job(slot, monkeypatch):
+    # This is restored afterward, so that the runner serves the next test.
+    monkeypatch.setattr(slot.runner, "_is_stopped", False)
+    attempt, outcome = slot.hang()
+    slot.runner.notify_stopping()
+    wait_until(lambda: reported_progress(attempt.context).latest[0], "the handler notices")
+
+    slot.runner.stop()
+
+    ending = outcome.result(PATIENCE)
+    assert (ending.outcome, ending.has_started, ending.error_class) == ("released", True, None)
+
+
+def test_a_handler_is_killed_after_its_timeout_and_the_grace_period(slot):
+    process = slot.prepare()
+    _, outcome = slot.hang()
+    slot.watch.ring(within=timedelta(hours=2) + GRACE / 2)
+    assert process.killed is None
+
+    slot.watch.ring(within=timedelta(hours=2) + GRACE * 1.5)
+
+    assert outcome.result(PATIENCE).outcome == "timeout"
+
+
+def test_a_cancelled_handler_is_killed_after_the_grace_period(slot):
+    process = slot.prepare()
+    attempt, outcome = slot.hang()
+    # Not even a step protects a job that has lost its lease.
+    process.shielded_at = monotonic()
+    tell_to_stop(attempt.context, StopReason.LEASE_LOST)
+    slot.runner.interrupt(attempt)
+    slot.watch.ring(within=GRACE / 2)
+    assert process.killed is None
+
+    slot.watch.ring(within=GRACE * 1.5)
+
+    assert outcome.result(PATIENCE).outcome == "released"
+
+
+def test_a_cancellation_waits_for_a_step_but_a_hard_time_limit_does_not(slot):
+    process = slot.prepare()
+    attempt, outcome = slot.hang("shielded")
+    slot.runner._note(attempt, TimeLimits(soft=None, hard=3600))
+    mark_cancelled(attempt.context)
+    slot.runner.interrupt(attempt)
+    wait_until(lambda: process.shielded_at, "the process reports the step")
+
+    slot.watch.ring(within=GRACE * 1.5)
+    assert process.killed is None
+    slot.watch.ring(within=timedelta(hours=1))
+
+    assert outcome.result(PATIENCE).outcome == "timeout"
+
+
+def test_suspects_share_a_new_process_and_only_its_first_job_can_be_a_poison_pill(slot):
+    before = slot.run(attempt_of("get_pid")).result
+    assert slot.run(attempt_of("get_pid", losses=SUSPECT_AFTER)).result != before
+
+    crashes = [
+        slot.run(attempt_of("raise_signal", losses=SUSPECT_AFTER, number=signal.SIGKILL))
+        for _ in range(2)
+    ]
+
+    assert [(one.outcome, one.may_retry) for one in crashes] == [("lost", True), ("lost", False)]
+    assert "SIGKILL" in crashes[0].error_message
+
+
+def test_a_scheduled_command_has_a_process_to_itself(slot, settings):
+    settings.PGJOBS = {"ISOLATE_COMMANDS": True}
+
+    pids = {slot.run(attempt_of(name)).result for name in ("get_pid", "command", "get_pid")}
+
+    assert len(pids) == 3
+
+
+def test_a_process_is_due_for_replacement_when_it_reaches_a_limit(slot, monkeypatch):
+    process = slot.prepare()
+    jobs = process.jobs_run + 1
+    slot.run(attempt := attempt_of("get_pid"))
+
+    def is_due(**limits):
+        monkeypatch.setattr(slot.runner, "_options", replace(OPTIONS, **limits))
+        return slot.runner._needs_recycling(attempt)
+
+    assert is_due(max_jobs=jobs)
+    assert is_due(max_memory=1 << 20)
+    assert is_due(max_memory=process.memory)
+    assert not is_due(max_jobs=jobs + 1, max_memory=1 << 40)
+
+
+def test_a_process_is_replaced_after_a_memory_error(slot, caplog):
+    process = slot.prepare()
+
+    assert slot.run(attempt_of("exhaust")).outcome == "failed"
+    # The child logs it, because only that has the traceback.
+    assert "job failed" not in caplog.text
+    assert not process.is_alive
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_process_is_replaced_to_end_the_threads_of_an_interrupted_job(slot, is_cancelled):
+    process = slot.prepare()
+
+    slot.run(attempt_of("leave_thread", is_cancelled=is_cancelled))
+
+    assert process.is_alive is not is_cancelled

@@ -1,0 +1,37 @@
+"""A stepped worker that has learned to prefetch."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.store.finish import Success
+from django_pgjobs.worker import capacity
+from tests.factories import pending_job
+
+
+def index(jobs): ...
+
+
+@pytest.fixture
+def worker(new_worker, monkeypatch):
+    """Return a worker with four slots, whose recent jobs were fast."""
+    monkeypatch.setattr(capacity, "monotonic", lambda: 0.0)
+    worker = new_worker(prefetch=True, fair=False)
+    worker._capacity.loads["threads"].run_time.note(0.0001)
+    learn(worker, "mail", 0.0001)
+    return worker
+
+
+def claim(worker):
+    worker.feed.order.note_refilled("default")
+    worker.feed.claimer.prefer("default")
+    return worker.claim()
+
+
+def learn(worker, name, seconds):
+    pending_job(job_name=name)
+    claim(worker)
+    (attempt,) = worker.feed.in_flight.all()
+    attempt.seconds = seconds
+    worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
+    worker.feed.finisher.take_step()

@@ -1,0 +1,164 @@
+"""JobTimeout is raised inside the block or not at all."""
+
+from __future__ import annotations
+
+import gc
+import threading
+import weakref
+from contextlib import contextmanager
+from functools import partial
+from time import monotonic
+
+import pytest
+
+from django_pgjobs.exceptions import JobTimeout
+from django_pgjobs.worker.run.stopping.deadlines import Alarm, Deadline
+from tests.worker.watches import watch
+
+__all__ = ["watch"]
+
+
+def spin(rounds: int = 3_000_000_000) -> None:
+    """Spin until interrupted, or for about half a minute on a fast machine."""
+    for _ in range(rounds):
+        pass
+
+
+def test_a_block_that_runs_too_long_is_interrupted(watch):
+    with pytest.raises(JobTimeout), Deadline(watch, 0.01):
+        spin()
+
+
+class Spinning:
+    """Spins when it is thrown away."""
+
+    def __del__(self):
+        spin()
+
+
+@pytest.fixture
+def spinning_collector():
+    """Have the garbage collector spin when the test calls it, and not whenever Python does."""
+
+    def callback(phase, info):
+        spin()
+
+    gc.disable()
+    gc.callbacks.append(callback)
+    yield
+    gc.callbacks.remove(callback)
+    gc.enable()
+
+
+def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
+    def handler():
+        Spinning()
+        spin()
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.01):
+        handler()
+
+
+def test_a_timeout_lost_in_the_garbage_collector_is_raised_again(watch, spinning_collector):
+    def handler():
+        gc.collect()
+        spin()
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.01):
+        handler()
+
+
+def test_a_block_that_ends_in_time_is_left_alone(watch):
+    with Deadline(watch, 60.0) as deadline:
+        pass
+
+    assert not deadline.has_passed
+
+
+def test_a_deadline_that_passes_after_the_block_raises_nothing(watch):
+    with Deadline(watch, 60.0) as deadline:
+        pass
+
+    deadline.expire()
+
+    spin(1000)
+    assert not deadline.has_passed
+
+
+def test_a_timeout_that_is_on_its_way_when_the_block_ends_is_dropped(watch):
+    has_ended, was_sent = threading.Event(), threading.Event()
+
+    @contextmanager
+    def after_the_block(thread_id):
+        has_ended.wait(60)
+        yield
+        was_sent.set()
+
+    with Deadline(watch, 60.0, around=after_the_block) as deadline:
+        deadline.expire()
+    has_ended.set()
+
+    assert was_sent.wait(60)
+
+
+def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
+    class Argument:
+        pass
+
+    kept = []
+    for _ in range(5_000):
+        argument = Argument()
+        kept.append(weakref.ref(argument))
+        with Deadline(watch, 3600.0, is_wanted=partial(print, argument)):
+            pass
+    del argument
+
+    assert sum(reference() is not None for reference in kept) <= 101
+
+
+def test_a_deadline_passes_among_many_others(watch):
+    def drop_many_and_spin():
+        for _ in range(3_000):
+            watch.drop(ended := Deadline(watch, 3600.0))
+            watch.add(monotonic() + 3600, ended)
+        spin()
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.5):
+        drop_many_and_spin()
+
+
+def test_no_deadline_means_no_thread(watch):
+    before = threading.active_count()
+
+    with Deadline(watch, None):
+        pass
+
+    assert threading.active_count() == before
+
+
+def test_deadlines_pass_in_their_own_order(watch):
+    with Deadline(watch, 60.0), pytest.raises(JobTimeout), Deadline(watch, 0.01):
+        spin()
+
+
+def test_a_handler_may_catch_its_timeout(watch):
+    cleaned = False
+    with Deadline(watch, 0.01):
+        try:
+            spin()
+        except JobTimeout:
+            cleaned = True
+
+    spin(1000)
+    assert cleaned
+
+
+def test_a_timeout_during_the_wait_for_a_lock_does_not_leave_it_held(watch):
+    lock = threading.Lock()
+    lock.acquire()
+    watch.add(monotonic() + 0.3, Alarm(lock.release))
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.05), lock:
+        spin()
+
+    assert lock.acquire(timeout=10)

@@ -1,0 +1,42 @@
+"""Deadline watches, with and without a thread."""
+
+from __future__ import annotations
+
+from concurrent.futures import wait
+from contextlib import contextmanager
+from time import monotonic
+
+import pytest
+
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from django_pgjobs.worker.watchdog import running_aside
+from tests.fix_workers import PATIENCE
+
+
+@pytest.fixture
+def watch():
+    watch = DeadlineWatch()
+    yield watch
+    watch.stop()
+
+
+@contextmanager
+def settled():
+    """Wait for the calls that the block passes to ``run_aside``."""
+    before = running_aside.copy()
+    yield
+    wait(running_aside.copy() - before, PATIENCE)
+
+
+class ManualWatch(DeadlineWatch):
+    """A watch without a thread, whose alarms ring only when the test says so."""
+
+    def add(self, at, deadline):
+        self._pending[deadline] = at
+
+    def ring(self, *, within):
+        for deadline, at in self._pending.copy().items():
+            if at <= monotonic() + within.total_seconds():
+                self._pending.pop(deadline, None)
+                with settled():
+                    deadline.expire()
