@@ -1,98 +1,87 @@
-"""Choose the tests of ``make test``. ``make thorough`` and ``make exhaustive`` run the others.
-
-``make test`` runs every case of the tests that guard against a lost, repeated or wrong job, and
-the main tests of each other feature.
-"""
+"""Select tests by tier with ``--tier``, and divide them among the workers of pytest-xdist."""
 
 from __future__ import annotations
 
+import math
+import os
+from argparse import ArgumentTypeError
+from collections import defaultdict
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
 
-TESTS = Path(__file__).parent
+from tests.tiers import TIERS, tier_of
 
-#: The code that declares, stores, runs, repairs and changes jobs.
-CORE = (
-    "test_*.py",
-    "adapters",
-    "administration",
-    "backend",
-    "checks",
-    "conf",
-    "definitions",
-    "mail",
-    "maintenance",
-    "parsing",
-    "producer",
-    "protocol/test_locked_rows.py",
-    "releases/test_frozen_migrations.py",
-    "schema",
-    "security",
-    "steps",
-    "store",
-    "worker",
-)
-
-FEATURES = (
-    "acceptance/test_pool_process.py",
-    "acceptance/test_until_empty_process.py",
-    "acceptance/test_worker_process.py",
-    "admin/confirmations/test_direct_actions.py",
-    "admin/test_tenants.py",
-    "alerts",
-    "celery/transport/test_erasing.py",
-    "celery/transport/test_purging.py",
-    "celery/transport/test_running.py",
-    "celery/transport/test_sending.py",
-    "management/commands/test_enqueue.py",
-    "observability/status/test_health.py",
-    "observability/test_http_errors.py",
-    "outbox/test_publishing.py",
-    "output/test_discarding.py",
-    "output/test_event_stream.py",
-    "output/test_writing.py",
-    "shards/test_bulk_lookup.py",
-    "shards/test_job_columns.py",
-    "shards/test_moves.py",
-    "shards/test_replaced_workflows.py",
-    "shards/test_routing.py",
-    "shards/test_steps.py",
-    "shards/test_turns.py",
-    "testing/test_assertions.py",
-    "testing/test_chunks.py",
-    "testing/test_logs.py",
-)
-
-QUICK = {path for pattern in (*CORE, *FEATURES) for path in TESTS.glob(pattern)}
-
-#: A test with one of these is left out, unless it is marked as essential.
-COSTLY = {"slow", "process"}
+#: They share the connections of one server.
+MOST_WORKERS = 8
 
 
-def is_listed(path: Path) -> bool:
-    return not QUICK.isdisjoint((path, *path.parents))
+def parse_tiers(text: str) -> list[str]:
+    tiers = list(TIERS) if text == "all" else text.split(",")
+    if not set(tiers) <= set(TIERS):
+        raise ArgumentTypeError(f"{text!r} is neither 'all' nor some of {','.join(TIERS)}")
+    return tiers
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        dest="tiers",
+        type=parse_tiers,
+        default=["quick", "standard", "slow"],
+        help=f"run some of {','.join(TIERS)}, or all; defaults to the first three",
+    )
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Don't import the other tests for ``make test``, which doesn't install what they need."""
-    if config.option.markexpr != "quick" or is_listed(collection_path):
+    if config.option.tiers != ["quick"]:
         return None
-    return not any(path.is_relative_to(collection_path) for path in QUICK) or None
+    files = collection_path.rglob("test_*.py") if collection_path.is_dir() else [collection_path]
+    if any(b"mark.quick" in file.read_bytes() for file in files):
+        return None
+    return True
 
 
-# Before pytest evaluates -m.
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
-    """Mark the cheap tests as ``light``, and those of ``make test`` as ``quick``."""
-    listed = set(filter(is_listed, {item.path for item in items}))
+@pytest.hookimpl(wrapper=True, optionalhook=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
+    """Return one worker per core, or two with the slower tests, which often wait."""
+    cores = yield
+    if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
+        return cores
+    per_core = 1 if set(config.option.tiers) <= {"quick", "standard"} else 2
+    return min(per_core * cores, MOST_WORKERS)
+
+
+# After pytest-django has sorted them.
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    tiers = config.option.tiers
+    config.hook.pytest_deselected(items=[item for item in items if tier_of(item) not in tiers])
+    items[:] = [item for item in items if tier_of(item) in tiers]
+    if hasattr(config, "workerinput"):
+        items[:] = slow_first(items, config.workerinput["workercount"])
+
+
+def slow_first(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
+    """Start each worker with its share of the slow tests, so that only short ones get stolen.
+
+    The slow tests of a file stay together, because they may share a costly fixture.
+    """
+    slow_by_file = defaultdict(list)
+    others = []
     for item in items:
-        marks = {mark.name for mark in item.iter_markers()}
-        if "exhaustive" in marks:
-            item.add_marker("thorough")
-            continue
-        if "thorough" in marks or (marks & COSTLY and "essential" not in marks):
-            continue
-        item.add_marker("light")
-        if item.path in listed:
-            item.add_marker("quick")
+        if tier_of(item) == "slow":
+            slow_by_file[item.path].append(item)
+        else:
+            others.append(item)
+    files = list(slow_by_file.values())
+    size = math.ceil(len(items) / workers)
+    ordered = []
+    for number in range(workers):
+        share = [item for file in files[number::workers] for item in file]
+        room = max(size - len(share), 0)
+        ordered += share + others[:room]
+        del others[:room]
+    return ordered

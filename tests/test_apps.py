@@ -14,7 +14,7 @@ __all__ = ["run"]
 
 ROOT = Path(__file__).parent.parent
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def test_the_jobs_of_an_app_are_found(run):
@@ -130,7 +130,6 @@ def test_an_import_needs_no_settings(run):
     assert run(program) == ["__main__.send", "False"]
 
 
-@pytest.mark.essential
 def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
     program = """
         import sys

@@ -21,6 +21,8 @@ from django_pgjobs.models import CronSchedule
 from django_pgjobs.testing import run_jobs
 from tests.settings import TASKS_FRAMEWORK
 
+pytestmark = pytest.mark.quick
+
 NIGHTLY = """
 from django_pgjobs import job
 

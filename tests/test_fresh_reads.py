@@ -44,7 +44,7 @@ assert "contenttypes" in settings.CACHALOT_UNCACHABLE_APPS
 """
 
 
-@pytest.mark.process
+@pytest.mark.slow
 @pytest.mark.parametrize("cache", ["cachalot", "cacheops"])
 def test_reads_see_what_a_worker_has_written(connection, tmp_path, cache):
     if find_spec(cache) is None:

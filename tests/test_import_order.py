@@ -8,7 +8,7 @@ from tests.projects import JOBS, SETTINGS, SHOW, run
 
 __all__ = ["run"]
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 # Ours before the project's app, as in the README, and another app that is ready even later.
 OURS_FIRST = f"""{SETTINGS}

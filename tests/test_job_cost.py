@@ -26,6 +26,8 @@ from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.store.calls import WORKER, claim_jobs, complete
 
+pytestmark = pytest.mark.quick
+
 #: Calls of the package's own Python functions, with the recommended settings.
 CALLS = {"enqueue": 74, "bulk": 43, "run": 84}
 

@@ -14,6 +14,8 @@ from prometheus_client import CollectorRegistry
 from django_pgjobs import get_job, monitoring
 from tests import factories
 
+pytestmark = pytest.mark.quick
+
 
 def test_health_reports_what_the_command_prints(tables, capsys):
     factories.dead_job(job_name="payroll.pay")

@@ -14,7 +14,7 @@ from tests.projects import JOBS, SETTINGS, run
 
 __all__ = ["run"]
 
-pytestmark = [pytest.mark.process, pytest.mark.essential]
+pytestmark = pytest.mark.slow
 
 START = """
     import logging, sys, warnings

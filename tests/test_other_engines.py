@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 SETTINGS = """
 SECRET_KEY = "for-tests-only"
@@ -45,9 +45,9 @@ def manage(folder, *arguments, more_settings=""):
         pytest.param(
             ["test"],
             "DATABASES['default']['TEST'] = {'MIGRATE': False}",
-            marks=pytest.mark.thorough,
+            marks=pytest.mark.exhaustive,
         ),
-        pytest.param(["migrate", "--skip-checks"], "", marks=pytest.mark.thorough),
+        pytest.param(["migrate", "--skip-checks"], "", marks=pytest.mark.exhaustive),
     ],
     ids=["tests", "tests without migrations", "migrate"],
 )
@@ -60,7 +60,6 @@ def test_sqlite_is_rejected_before_any_sql_runs(tmp_path, arguments, more_settin
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.thorough
 def test_other_apps_can_be_migrated_on_sqlite(tmp_path):
     done = manage(tmp_path, "migrate", "--skip-checks", "contenttypes")
 

@@ -10,7 +10,7 @@ import pytest
 from tests.fix_database import url_of
 from tests.fix_workers import PATIENCE, ROOT
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 # These choose by platform, so they have to see the real one.

@@ -12,7 +12,7 @@ from django_pgjobs.checks import check_replicas
 from django_pgjobs.testing import run_jobs
 from tests.routers import OURS, ReadsFromReplica
 
-pytestmark = pytest.mark.django_db(transaction=True)
+pytestmark = [pytest.mark.quick, pytest.mark.django_db(transaction=True)]
 
 
 @pytest.fixture(autouse=True)

@@ -32,7 +32,7 @@ from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.app.jobs import noop
 from tests.worker.attempts import attempt_of
 
-pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("declare")]
+pytestmark = [pytest.mark.quick, pytest.mark.django_db, pytest.mark.usefixtures("declare")]
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from django_pgjobs.views import progress_url
 from tests import factories
 from tests.app import jobs, tasks
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 JSON = {"accept": "application/json"}
 

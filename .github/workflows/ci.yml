@@ -5,12 +5,15 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+  # Each night, only `make exhaustive`.
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -20,19 +23,11 @@ jobs:
       fail-fast: false
       matrix:
         # The parts of .ci/run.
-        part:
-          - tests
-          - thorough
-          - compatibility
-          - docs
-          - py311-lowest
-          - py312-django60-pg15
-          - py313-django61-pg18
-          - py312-core
-          - py313-core
-          - py314-core
+        part: >-
+          ${{ fromJSON(github.event_name == 'schedule' && '["exhaustive"]' ||
+          '["tests", "thorough", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py315-core"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     container:
       # .ci/run installs Debian 12's packages, as root.
       image: python:3.11-bookworm

@@ -151,5 +151,5 @@ class Project:
         return lines
 
 
-def thorough(*values):
-    return pytest.param(*values, marks=pytest.mark.thorough)
+def exhaustive(*values):
+    return pytest.param(*values, marks=pytest.mark.exhaustive)

@@ -22,7 +22,7 @@ from tests.acceptance.jobs import (
 )
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def outcomes_of(processes, job_id):
@@ -50,7 +50,6 @@ def test_hundreds_of_handlers_run_at_the_same_time(processes, tmp_path):
     processes.check_invariants([job.id for job in jobs])
 
 
-@pytest.mark.thorough
 def test_sync_and_async_jobs_share_a_queue(processes, tmp_path):
     gate = tmp_path / "gate"
     kinds = (gated, gated_async, gated_async_in_thread)
@@ -116,7 +115,6 @@ def test_a_lost_lease_cancels_its_handler_alone(processes, tmp_path):
     processes.check_invariants(jobs)
 
 
-@pytest.mark.thorough
 def test_a_handler_that_ignores_its_timeout_is_abandoned(processes, tmp_path):
     gate = tmp_path / "gate"
     job = stubborn_async.enqueue(gate=str(gate))
@@ -164,7 +162,6 @@ def test_a_handler_that_blocks_the_loop_costs_no_lease(processes, tmp_path):
     processes.check_invariants([blocking, waiting, *others])
 
 
-@pytest.mark.thorough
 def test_a_permanently_blocked_loop_stops_its_worker(processes, tmp_path):
     gate = tmp_path / "gate"
     blocking = blocking_async.using(max_attempts=1).enqueue(gate=str(gate)).id
@@ -233,7 +230,6 @@ def test_at_the_deadline_handlers_are_cancelled_and_their_jobs_requeued(processe
     processes.check_invariants([job], quiet=False)
 
 
-@pytest.mark.thorough
 def test_a_second_signal_does_not_wait_for_handlers(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated_async.enqueue(gate=str(gate)).id

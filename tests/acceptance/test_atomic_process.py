@@ -10,7 +10,7 @@ from tests.fix_database import url_of
 from tests.fix_workers import wait_until
 from tests.own_server import insert_job
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 #: The fifth step: the server has committed, but the worker hasn't received the reply.
 UNHEARD = "after the commit"
@@ -84,7 +84,6 @@ def test_a_worker_that_is_killed_at_any_step(steps, own_processes):
     own_processes.check_invariants(list(steps.jobs.values()))
 
 
-@pytest.mark.thorough
 def test_a_server_that_crashes_at_any_step(steps, own_processes, own_server, reconnect):
     own_server.restart("immediate")
     reconnect()
@@ -101,7 +100,7 @@ def test_a_server_that_crashes_at_any_step(steps, own_processes, own_server, rec
     assert steps.worker.popen.poll() is None
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 def test_a_server_and_a_worker_that_die_together(steps, own_processes, own_server, reconnect):
     steps.worker.kill()
     own_server.restart("immediate")

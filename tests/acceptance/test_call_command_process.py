@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.acceptance.hosts import Project, thorough
+from tests.acceptance.hosts import Project, exhaustive
 
-pytestmark = [pytest.mark.slow, pytest.mark.process]
+pytestmark = pytest.mark.slow
 
 JOBS = """
 import os, signal, subprocess, threading
@@ -128,7 +128,7 @@ finally:
 
 @pytest.mark.parametrize(
     ("logger", "command"),
-    [("maintenance", "pgjobs_maintain"), thorough("supervisor", "pgjobs_worker --processes=1")],
+    [("maintenance", "pgjobs_maintain"), exhaustive("supervisor", "pgjobs_worker --processes=1")],
 )
 def test_a_signal_ends_only_the_command(run, logger, command):
     run(
@@ -189,7 +189,6 @@ assert opened and not any(one.connection for one in opened)
     )
 
 
-@pytest.mark.thorough
 def test_a_hung_handler_does_not_keep_a_script_from_exiting(run):
     script = "hang.enqueue(); call('pgjobs_worker')"
 

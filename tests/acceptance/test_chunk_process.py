@@ -16,7 +16,7 @@ from tests.acceptance.jobs import (
     quick,
 )
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def test_chunks_are_full_though_other_jobs_stand_between_them(processes):

@@ -14,9 +14,10 @@ from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import wait_until
 from tests.own_server import insert_job, migrated_server
+from tests.tiers import sample
 from tools import postgres
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 HOUR = 3600
 HAS_REAPED = (
@@ -57,7 +58,7 @@ def set_clock(server, offset):
     new.replace(server.data_dir / "offset")
 
 
-@pytest.mark.parametrize("successor", ["standby", "new", "once"])
+@pytest.mark.parametrize("successor", sample(["standby", "new", "once"]))
 def test_a_forward_jump_takes_no_job_from_a_healthy_worker(
     own_server, own_processes, tmp_path, successor
 ):

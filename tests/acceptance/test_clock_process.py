@@ -14,12 +14,11 @@ from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import ROOT, wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
-    "minutes", [10, pytest.param(-10, marks=pytest.mark.thorough)], ids=["fast", "slow"]
+    "minutes", [10, pytest.param(-10, marks=pytest.mark.exhaustive)], ids=["fast", "slow"]
 )
 def test_delays_leases_schedules_and_order_follow_the_clock_of_the_server(
     processes, tmp_path, minutes

@@ -13,7 +13,7 @@ from tests.chaos.proxy import Proxy
 from tests.fix_database import url_of
 from tests.fix_workers import running_processes, wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 #: Leases do not run out in the time of a test, and no heartbeat comes to the rescue.
 SELDOM = {"LEASE_DURATION": 900.0, "HEARTBEAT_INTERVAL": 300.0}

@@ -17,7 +17,7 @@ from tests.acceptance.reuse_jobs import (
 from tests.acceptance.workers import result_of
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 OPEN = (
     "SELECT count(*) FROM pg_stat_activity WHERE pid = ANY (%s) AND datname = current_database()"

@@ -12,7 +12,7 @@ from tests.acceptance.workers import PURPOSES, STANDBY
 from tests.fix_database import url_of
 from tests.fix_workers import running_processes, wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 COUNT = "SELECT count(*) FROM pg_stat_activity WHERE usename = %s"
 
@@ -92,7 +92,6 @@ def test_only_the_leader_holds_a_fourth_connection(standby, allow_leader, limite
     wait_until(lambda: limited.value(PURPOSES, role) == [*STANDBY, "maintenance"], "it holds four")
 
 
-@pytest.mark.thorough
 def test_a_leader_that_cannot_connect_lets_its_lease_expire(standby, allow_leader, limited, role):
     limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 3")
     allow_leader()
@@ -102,7 +101,6 @@ def test_a_leader_that_cannot_connect_lets_its_lease_expire(standby, allow_leade
     assert standby.output().count("became leader") <= 1
 
 
-@pytest.mark.thorough
 def test_two_workers_with_three_threads_leave_four_of_twenty_connections(limited, role, tmp_path):
     limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 16")
     options, gate = ("--maintain", "--concurrency", "3"), tmp_path / "gate"

@@ -13,7 +13,7 @@ from tests import factories
 from tests.acceptance.workers import kill_and_reap, wait_for_heartbeats
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 JOBS = "tests.acceptance.deploy_jobs"
 
@@ -27,7 +27,6 @@ def enqueue(name, **arguments):
     return factories.pending_job(job_name=name, payload=arguments, max_attempts=2)
 
 
-@pytest.mark.slow
 def test_a_checkpointing_job_survives_five_deploys_with_an_early_sigkill(processes):
     job = enqueue(f"{JOBS}.export", pages=6)
     for deploy in range(1, 6):
@@ -46,7 +45,6 @@ def test_a_checkpointing_job_survives_five_deploys_with_an_early_sigkill(process
     assert CompletedJob.objects.get().attempt == 1
 
 
-@pytest.mark.slow
 def test_a_worker_that_stops_itself_excuses_nothing_even_after_a_signal(processes):
     job = enqueue(f"{JOBS}.export", pages=2)
     worker = processes.worker()
@@ -75,7 +73,6 @@ def test_jobs_whose_programs_get_the_signal_first_are_requeued(processes, tmp_pa
     assert list(ActiveJob.objects.values_list("status", "attempt")) == [("pending", 0)] * 3
 
 
-@pytest.mark.thorough
 def test_sigkill_may_reach_a_program_before_its_supervised_worker(processes, tmp_path):
     enqueue("convert.threads", path=str(tmp_path / "program"))
     supervisor = processes.worker("--processes", "2")

@@ -8,7 +8,7 @@ import pytest
 
 from tests import factories
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 SETTINGS = "from tests.acceptance.settings import *\nROOT_URLCONF = 'job_urls'\n"
 URLS = """
@@ -25,8 +25,8 @@ urlpatterns = []
     "options",
     [
         ("--pool", "processes", "--process-concurrency", "1"),
-        pytest.param(("--processes", "2"), marks=pytest.mark.thorough),
-        pytest.param(("--skip-checks",), marks=pytest.mark.thorough),
+        pytest.param(("--processes", "2"), marks=pytest.mark.exhaustive),
+        pytest.param(("--skip-checks",), marks=pytest.mark.exhaustive),
     ],
     ids=["process pool", "supervisor", "threads"],
 )

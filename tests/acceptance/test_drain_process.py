@@ -11,7 +11,7 @@ from django_pgjobs.administration.workers import drain_worker, resume_worker, ru
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import state_of, wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def worker_id_of(processes, process):
@@ -67,7 +67,6 @@ def beats(settings):
 
 
 @pytest.mark.usefixtures("beats")
-@pytest.mark.thorough
 def test_jobs_of_a_suspended_worker_run_elsewhere_and_count_once(processes, tmp_path):
     # Without the operator its jobs would come back in five minutes.
     durations = {"LEASE_DURATION": 300}

@@ -12,8 +12,9 @@ from tests.acceptance.jobs import gated, quick
 from tests.acceptance.web_servers import GUNICORN, WEB, serving
 from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 UVICORN = f"uvicorn --host 127.0.0.1 --port 0 {WEB}:asgi"
 RUNSERVER = "django runserver 127.0.0.1:0"
@@ -47,7 +48,7 @@ def test_jobs_run_beside_requests_until_the_process_exits(processes):
 
 
 def slow(*values, id):
-    return pytest.param(*values, id=id, marks=pytest.mark.thorough)
+    return pytest.param(*values, id=id, marks=pytest.mark.exhaustive)
 
 
 @pytest.mark.parametrize(
@@ -83,7 +84,6 @@ def test_running_jobs_finish_when_the_web_server_stops(
     assert processes.value("SELECT count(*) FROM job_workers") == 0
 
 
-@pytest.mark.thorough
 def test_a_repeated_sigterm_does_not_end_the_drain(processes, tmp_path):
     gate = tmp_path / "gate"
     job = async_orm_after.enqueue(str(gate))
@@ -99,7 +99,6 @@ def test_a_repeated_sigterm_does_not_end_the_drain(processes, tmp_path):
     assert processes.status_of(job.id) == "completed"
 
 
-@pytest.mark.thorough
 def test_a_job_that_outlasts_the_shutdown_timeout_is_requeued_uncounted(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     with serving(processes, UVICORN, job, timeout=0.2) as (server, _):
@@ -110,9 +109,8 @@ def test_a_job_that_outlasts_the_shutdown_timeout_is_requeued_uncounted(processe
     assert processes.value("SELECT attempt FROM jobs_active WHERE id = %s", job.id) == 0
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
-    "command", [UVICORN, f"{RUNSERVER} --noreload"], ids=["uvicorn", "runserver"]
+    "command", sample([UVICORN, f"{RUNSERVER} --noreload"]), ids=["uvicorn", "runserver"]
 )
 def test_a_requeued_job_leaves_no_child_process_behind(processes, tmp_path, command):
     job = leave_child.enqueue(str(tmp_path / "gate"))

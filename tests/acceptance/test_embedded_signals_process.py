@@ -12,7 +12,7 @@ from tests.acceptance.jobs import gated
 from tests.acceptance.web_servers import GUNICORN, WEB, serving
 from tests.fix_workers import wait_until
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
 def test_a_slow_request_does_not_delay_the_drain(processes, tmp_path):

@@ -20,16 +20,16 @@ from tests.acceptance.jobs import (
     stay_behind,
 )
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(
     ("definition", "exit_code"),
-    [(fork_and_return, 0), (fork_and_exit, 7), (fork_and_return_async, 0)],
+    sample([(fork_and_return, 0), (fork_and_exit, 7), (fork_and_return_async, 0)]),
     ids=["it returns", "it exits", "it returns in an event loop"],
 )
-@pytest.mark.thorough
 def test_a_fork_of_the_worker_exits_when_the_handler_returns(processes, definition, exit_code):
     job_id = definition.enqueue().id
     processes.worker()
@@ -60,8 +60,7 @@ def in_terminal():
     signal.signal(signal.SIGHUP, before)
 
 
-@pytest.mark.parametrize("command", ["pgjobs_worker", "pgjobs_maintain"])
-@pytest.mark.thorough
+@pytest.mark.parametrize("command", sample(["pgjobs_worker", "pgjobs_maintain"]))
 def test_a_process_whose_terminal_is_closed_stops_gracefully(in_terminal, processes, command):
     process = processes.worker() if command == "pgjobs_worker" else processes.maintenance()
 
@@ -71,7 +70,6 @@ def test_a_process_whose_terminal_is_closed_stops_gracefully(in_terminal, proces
     assert "stopped: " in process.output()
 
 
-@pytest.mark.thorough
 def test_under_nohup_it_keeps_running(processes):
     worker = processes.start("pgjobs_worker", under=["nohup"])
     processes.wait_for_status(quick.enqueue().id, "completed")

@@ -17,7 +17,7 @@ from tests.acceptance.jobs import (
 )
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("definition", [hostile, hostile_async], ids=["threads", "async"])
@@ -52,7 +52,6 @@ def test_a_suspect_that_waits_for_a_process_is_postponed_and_stays_a_suspect(pro
     assert wait_until(lambda: processes.value(query, ids), "one is released") == 2
 
 
-@pytest.mark.thorough
 def test_a_crash_loop_ends_without_killing_other_jobs(processes, tmp_path):
     """After two processes are lost, the suspects run in isolation and only the culprit dies."""
     gates = [tmp_path / f"gate-{number}" for number in range(3)]
@@ -100,7 +99,6 @@ def test_a_row_deleted_during_its_attempt_is_logged_and_the_worker_continues(pro
     assert processes.status_of(deleted) is None
 
 
-@pytest.mark.thorough
 def test_a_breaker_spares_a_service_that_is_down_and_its_jobs(processes, tmp_path):
     bank = tmp_path / "bank"
     jobs = [row.id for row in enqueue_many(pay.prepare(bank=str(bank)) for _ in range(40))]

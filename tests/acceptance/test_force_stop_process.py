@@ -15,7 +15,7 @@ from tests.fix_workers import PATIENCE, state_of, wait_until
 
 from . import hung_jobs as jobs
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 SECRET = "DE89-3704-0044"
 
@@ -95,7 +95,6 @@ def test_the_other_jobs_of_a_chunk_run_again_in_the_freed_slot(processes, start_
     assert processes.status_of(second) == "cancelled"
 
 
-@pytest.mark.thorough
 def test_an_unresponsive_worker_is_not_needed(processes, start_worker):
     hung = jobs.transfer.enqueue(account=1, hangs=True)
     frozen = start_worker()
@@ -123,7 +122,6 @@ def test_an_unresponsive_worker_is_not_needed(processes, start_worker):
     wait_until(lambda: f"force stopped: id={hung.id} " in frozen.output(), "the worker notices")
 
 
-@pytest.mark.thorough
 def test_a_worker_with_too_many_abandoned_threads_exits(processes, start_worker):
     hung = jobs.WAITING[0].enqueue()
     worker = start_worker("--concurrency", "1", TIMEOUT_GRACE=0.1)
@@ -134,7 +132,6 @@ def test_a_worker_with_too_many_abandoned_threads_exits(processes, start_worker)
     assert worker.wait() == 3
 
 
-@pytest.mark.thorough
 def test_the_default_timeout_applies_in_every_pool(processes, start_worker):
     slow = [one.enqueue().id for one in jobs.TIMING_OUT]
     unlimited = [one.enqueue().id for one in jobs.UNLIMITED]

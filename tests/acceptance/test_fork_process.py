@@ -17,15 +17,15 @@ from tests.acceptance.fork_jobs import (
 from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(
     "method",
     [
         "fork",
-        pytest.param("spawn", marks=pytest.mark.thorough),
-        pytest.param("forkserver", marks=pytest.mark.thorough),
+        pytest.param("spawn", marks=pytest.mark.exhaustive),
+        pytest.param("forkserver", marks=pytest.mark.exhaustive),
     ],
 )
 def test_children_can_be_terminated_and_have_their_own_connections(processes, method):
@@ -46,7 +46,6 @@ def test_children_can_be_terminated_and_have_their_own_connections(processes, me
     assert worker.wait() == 0
 
 
-@pytest.mark.thorough
 def test_a_program_that_a_receiver_starts_after_a_crash_can_be_terminated(processes):
     die_before_receiver.enqueue()
     processes.worker()
@@ -76,7 +75,6 @@ def test_a_child_does_not_keep_the_sessions_of_a_killed_worker_open(processes, t
         os.kill(child, signal.SIGKILL)
 
 
-@pytest.mark.thorough
 def test_daemonic_children_end_when_their_job_is_requeued_at_shutdown(processes, tmp_path):
     job = leave_child.enqueue(str(tmp_path / "gate"))
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.2})

@@ -8,7 +8,7 @@ import pytest
 
 from . import frozen_jobs as jobs
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)

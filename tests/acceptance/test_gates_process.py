@@ -14,7 +14,7 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.models import CompletedJob
 from tests.acceptance.jobs import limited, one_at_a_time, ordered, step
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 WORKERS = 3
 
@@ -56,7 +56,7 @@ def lines(processes, word: str) -> list[list[str]]:
     return [line.split()[1:] for line in text.splitlines() if line.startswith(f"{word} ")]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_killed_workers_exceed_no_limit(processes):
     random = Random(1)
     jobs = [one_at_a_time.using(tenant=number).prepare() for number in range(50)]
@@ -72,7 +72,7 @@ def test_killed_workers_exceed_no_limit(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_killed_workers_keep_the_order_of_each_group(processes):
     jobs = [
         ordered.prepare(account=account, number=number)
@@ -95,7 +95,7 @@ def test_killed_workers_keep_the_order_of_each_group(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_killed_workers_run_nothing_before_its_parents(processes):
     random, parents, fates = Random(3), {}, {}
 
@@ -117,7 +117,7 @@ def test_killed_workers_run_nothing_before_its_parents(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_killed_workers_run_callbacks_after_the_whole_batch(processes):
     random, members, callbacks, fates = Random(4), defaultdict(list), {}, {}
 

@@ -8,11 +8,11 @@ import signal
 import pytest
 
 from django_pgjobs.worker.pools.process_runner import _signals_blocked
-from tests.acceptance.hosts import FILES, JOBS, Project, thorough
+from tests.acceptance.hosts import FILES, JOBS, Project, exhaustive
 from tests.fix_database import database
 from tests.fix_workers import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.process]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -25,17 +25,17 @@ def project(tables, tmp_path, conninfo):
     [
         ("manage.py staging pgjobs_worker --settings other", "other staging"),
         ("script.py pgjobs_worker", "live None"),
-        thorough("manage.py pgjobs_worker --processes 1", "plain manage"),
-        thorough("manage.py work", "plain manage"),
-        thorough("-m accounts staging pgjobs_worker", "plain staging"),
-        thorough(
+        exhaustive("manage.py pgjobs_worker --processes 1", "plain manage"),
+        exhaustive("manage.py work", "plain manage"),
+        exhaustive("-m accounts staging pgjobs_worker", "plain staging"),
+        exhaustive(
             "-m configurations pgjobs_worker --settings classy --configuration Live", "live None"
         ),
-        thorough("configured.py pgjobs_worker", "own None"),
-        thorough("exclusive.py pgjobs_worker", "plain None"),
-        thorough("busy.py pgjobs_worker", "plain None"),
-        thorough("fixed.py", "plain None"),
-        thorough("server.py", "plain wsgi"),
+        exhaustive("configured.py pgjobs_worker", "own None"),
+        exhaustive("exclusive.py pgjobs_worker", "plain None"),
+        exhaustive("busy.py pgjobs_worker", "plain None"),
+        exhaustive("fixed.py", "plain None"),
+        exhaustive("server.py", "plain wsgi"),
     ],
 )
 def test_a_child_repeats_the_preparations_and_nothing_else(project, connection, command, expected):
@@ -84,9 +84,9 @@ def spin():
     ("patch", "command"),
     [
         (GEVENT(""), "manage.py pgjobs_worker"),
-        thorough(GEVENT(""), "manage.py pgjobs_worker --processes 1"),
-        thorough(GEVENT(""), "server.py"),
-        thorough(EVENTLET, "manage.py pgjobs_worker"),
+        exhaustive(GEVENT(""), "manage.py pgjobs_worker --processes 1"),
+        exhaustive(GEVENT(""), "server.py"),
+        exhaustive(EVENTLET, "manage.py pgjobs_worker"),
     ],
     ids=["gevent", "supervised", "embedded", "eventlet"],
 )
@@ -115,7 +115,7 @@ def test_greenlets_that_start_children_in_turns_leave_no_signal_blocked():
 
 
 @pytest.mark.parametrize(
-    ("patch", "advice"), [(GEVENT(""), "first"), thorough(GEVENT("thread=False"), "queue=False")]
+    ("patch", "advice"), [(GEVENT(""), "first"), exhaustive(GEVENT("thread=False"), "queue=False")]
 )
 def test_a_worker_refuses_patches_that_break_threads(project, patch, advice):
     project.write("accounts/tasks.py", patch + "from django_pgjobs import job")
@@ -133,10 +133,10 @@ NIGHTLY = "from django_pgjobs import job\n@job(cron='0 3 * * *')\ndef nightly():
     ("command", "debug", "syncs"),
     [
         ("manage.py pgjobs_worker --maintain", True, True),
-        thorough("manage.py pgjobs_worker --reload", True, True),
-        thorough("server.py", True, True),
-        thorough("server.py", False, False),
-        thorough("manage.py pgjobs_worker --maintain --processes 1", True, False),
+        exhaustive("manage.py pgjobs_worker --reload", True, True),
+        exhaustive("server.py", True, True),
+        exhaustive("server.py", False, False),
+        exhaustive("manage.py pgjobs_worker --maintain --processes 1", True, False),
     ],
 )
 def test_only_development_servers_sync_schedules(project, connection, command, debug, syncs):
@@ -150,7 +150,6 @@ def test_only_development_servers_sync_schedules(project, connection, command, d
     assert any("manage.py migrate" in line for line in lines) is not syncs
 
 
-@pytest.mark.thorough
 def test_a_worker_reports_a_schedule_that_was_not_migrated(project, connection):
     project.write("accounts/jobs.py", NIGHTLY)
     query = "SELECT 1 FROM job_workers WHERE unsynced_schedules = '{accounts.jobs.nightly}'"
@@ -159,7 +158,6 @@ def test_a_worker_reports_a_schedule_that_was_not_migrated(project, connection):
         wait_until(lambda: connection.execute(query).fetchone(), "the worker has compared")
 
 
-@pytest.mark.thorough
 def test_the_problem_of_a_schedule_that_a_rollback_left_names_migrate(project):
     project.write("accounts/jobs.py", NIGHTLY)
     project.run("manage.py pgjobs_schedules --sync")
@@ -170,7 +168,6 @@ def test_the_problem_of_a_schedule_that_a_rollback_left_names_migrate(project):
     assert re.search(r"nightly.*manage.py\s+migrate", output, re.S)
 
 
-@pytest.mark.thorough
 def test_a_data_migration_is_told_a_dependency_that_works(project, conninfo):
     migration = """
 from django.db import migrations

@@ -13,7 +13,7 @@ from tests.own_server import insert_job, migrated_server
 
 from .jobs import quick
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 LOSE = """
 UPDATE jobs_active SET status = 'running', attempt = 1, claims = 1, locked_by = 'killed',

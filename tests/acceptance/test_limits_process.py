@@ -7,11 +7,11 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.models import TenantConfig
 from tests.acceptance.jobs import HOUR, gated, put_off, quick
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.thorough
 def test_the_slot_of_a_killed_worker_comes_back(processes, tmp_path):
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=1)
     gate = tmp_path / "gate"
@@ -31,11 +31,13 @@ def test_the_slot_of_a_killed_worker_comes_back(processes, tmp_path):
 
 @pytest.mark.parametrize(
     ("status", "enqueue"),
-    [
-        ("failed", lambda: put_off.using(tenant=7).enqueue(outcome="fail")),
-        ("retryable", lambda: put_off.using(tenant=7).enqueue(outcome="snooze")),
-        ("scheduled", lambda: quick.using(tenant=7, delay=HOUR).enqueue()),
-    ],
+    sample(
+        [
+            ("failed", lambda: put_off.using(tenant=7).enqueue(outcome="fail")),
+            ("retryable", lambda: put_off.using(tenant=7).enqueue(outcome="snooze")),
+            ("scheduled", lambda: quick.using(tenant=7, delay=HOUR).enqueue()),
+        ]
+    ),
     ids=["backs off", "snoozed", "delayed"],
 )
 def test_a_job_that_is_not_due_does_not_count_against_the_tenant_cap(

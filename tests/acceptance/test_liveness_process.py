@@ -16,8 +16,9 @@ from tests.acceptance.jobs import freeze, quick
 from tests.chaos.proxy import Proxy
 from tests.fix_database import url_of
 from tests.fix_workers import PATIENCE, ROOT, running_processes, state_of, wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 MANIFEST = ROOT / "example_project" / "deploy" / "kubernetes.yaml"
 
@@ -67,7 +68,6 @@ def test_a_worker_whose_interpreter_is_blocked_fails_the_probe(processes, alive,
     wait_until(lambda: probe(alive), "it lives again")
 
 
-@pytest.mark.thorough
 def test_maintenance_that_hangs_fails_the_probe(processes, alive, gate):
     """One of its threads only: the process lives, and could go on for ever."""
     quick.using(delay=timedelta(milliseconds=1)).enqueue()
@@ -97,7 +97,7 @@ def test_a_suspended_process_fails_the_probe(processes, alive):
     wait_until(lambda: probe(alive), "it lives again")
 
 
-@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("command", sample(COMMANDS))
 def test_a_process_without_its_database_passes_the_probe(connection, tmp_path, alive, command):
     """A restart would not bring it back."""
     with (

@@ -10,7 +10,7 @@ from django_pgjobs import enqueue_many
 from tests.acceptance.jobs import ask_often, gated, hog
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 SHORT_LEASE = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
 
@@ -24,7 +24,6 @@ def resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
 
 
-@pytest.mark.thorough
 def test_a_cpu_bound_handler_costs_no_job_its_lease(processes, tmp_path):
     """In a thread of the worker, next to its heartbeat and to other handlers."""
     gate = tmp_path / "gate"
@@ -44,8 +43,6 @@ def test_a_cpu_bound_handler_costs_no_job_its_lease(processes, tmp_path):
     processes.check_invariants(jobs)
 
 
-@pytest.mark.slow
-@pytest.mark.thorough
 def test_memory_does_not_grow_with_the_jobs(processes):
     """In DEBUG Django keeps the queries of a connection: here two hundred times the jobs."""
     processes.environment |= {"PGJOBS_TEST_DEBUG": "1"}

@@ -14,7 +14,7 @@ from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 MINUTE = timedelta(minutes=1)
 YEAR = timedelta(days=366)
@@ -23,7 +23,7 @@ YEAR = timedelta(days=366)
 TABLES = [
     "jobs_active",
     *(
-        pytest.param(table, marks=pytest.mark.thorough)
+        pytest.param(table, marks=pytest.mark.exhaustive)
         for table in ("maintenance_leader", "job_attempts", "jobs_completed", "cron_runs")
     ),
 ]
@@ -117,7 +117,6 @@ def test_a_second_signal_does_not_wait_for_the_step_under_way(slow_step, process
     processes.connection.execute(END)
 
 
-@pytest.mark.thorough
 def test_a_worker_with_the_name_of_a_dead_one_does_not_keep_its_jobs(processes, tmp_path):
     """As in containers: the same host name and process id after each restart."""
     processes.environment["PGJOBS_TEST_IDENTITY"] = "host 1"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance.jobs import count_async, quick, quick_apart
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def configure(processes, *paths):

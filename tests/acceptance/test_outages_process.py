@@ -12,8 +12,9 @@ from django_pgjobs.models import ActiveJob
 from tests.acceptance import outage_jobs as jobs
 from tests.fix_database import url_of
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
@@ -48,7 +49,7 @@ def test_a_started_once_only_job_dies_with_its_worker_in_every_pool(processes, g
     assert {processes.status_of(job.id) for job in started} == {"dead"}
 
 
-@pytest.mark.parametrize("pool", ["threads", "processes"])
+@pytest.mark.parametrize("pool", sample(["threads", "processes"]))
 def test_a_once_only_job_survives_a_crash_before_its_start(processes, gate, pool):
     with transaction.atomic():
         job = jobs.killed_before_start.enqueue(gate=str(gate))

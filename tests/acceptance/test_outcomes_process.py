@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance import outcome_jobs
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_every_pool_records_what_happened(processes):

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.models import CompletedJob, JobAttempt
 from tests.acceptance import overtime_jobs as jobs
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def run_all(processes, **settings):
@@ -42,7 +42,6 @@ def test_the_default_timeout_counts_from_the_latest_progress(processes):
     assert CompletedJob.objects.filter(status="completed").count() == len(spared)
 
 
-@pytest.mark.thorough
 def test_progress_extends_nothing_without_the_setting(processes):
     job = jobs.in_thread.enqueue(sign="progress")
 

@@ -18,7 +18,7 @@ from tests.fix_pgbouncer import session_state
 from tests.fix_workers import running_processes, wait_until
 from tools.pgbouncer import PgBouncer
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -37,7 +37,6 @@ def serializable(connection):
     connection.execute(f"{alter} RESET ALL")
 
 
-@pytest.mark.thorough
 def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_path):
     """Claims of all kinds, gates of all kinds, maintenance, a cancellation."""
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=2)
@@ -79,7 +78,6 @@ def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_pat
     pooled.check_invariants([job.id for job in jobs] + [held.id], quiet=False)
 
 
-@pytest.mark.thorough
 def test_another_isolation_level_by_default_does_not_matter(
     serializable, pooler, connection, tmp_path
 ):

@@ -19,7 +19,7 @@ from tests.own_server import migrated_server
 from tools.debian import ProgramError
 from tools.pgpool import find_pgpool, running_pgpool
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -12,7 +12,7 @@ from tests.acceptance.pool_mode_jobs import count_users
 from tests.fix_pgbouncer import Balancer, session_state
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def start_worker(processes, *options, **settings):
@@ -37,7 +37,7 @@ def test_nothing_is_left_in_several_poolers_at_one_address(processes, pooler, co
                 assert session_state(client) == {}
 
 
-@pytest.mark.parametrize("listen", [True, pytest.param(False, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("listen", [True, pytest.param(False, marks=pytest.mark.exhaustive)])
 def test_handlers_query_in_statement_mode(processes, pooler, connection, listen):
     with pooler(2, pool_mode="statement") as running:
         processes.database_url = url = running.url(connection.info.dbname)

@@ -31,7 +31,7 @@ from tests.acceptance.jobs import (
 from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 QUEUE = ("--queues", "apart", "--process-concurrency", "2")
 
@@ -49,7 +49,7 @@ def traceback_of(processes, job_id):
     return processes.value("SELECT traceback FROM job_attempts WHERE job_id = %s", job_id)
 
 
-@pytest.mark.essential
+@pytest.mark.quick
 def test_a_job_that_asks_for_it_runs_in_a_process_of_its_own(processes, tmp_path):
     (tmp_path / "gate").touch()
     worker = processes.worker("--queues", "apart,default")
@@ -65,7 +65,6 @@ def test_a_job_that_asks_for_it_runs_in_a_process_of_its_own(processes, tmp_path
     processes.check_invariants([apart.id, together.id])
 
 
-@pytest.mark.thorough
 def test_all_handlers_of_a_worker_may_run_in_processes(processes):
     worker = processes.worker("--pool", "processes", "--process-concurrency", "2")
     jobs = [quick.enqueue(number=number).id for number in range(50)]
@@ -82,9 +81,9 @@ def test_all_handlers_of_a_worker_may_run_in_processes(processes):
 @pytest.mark.parametrize(
     ("way", "message"),
     [
-        pytest.param("exit", "The process exited with code 7.", marks=pytest.mark.thorough),
+        pytest.param("exit", "The process exited with code 7.", marks=pytest.mark.exhaustive),
         pytest.param(
-            "kill", "The process was killed by signal 9 (SIGKILL).", marks=pytest.mark.thorough
+            "kill", "The process was killed by signal 9 (SIGKILL).", marks=pytest.mark.exhaustive
         ),
         ("segfault", "The process was killed by signal 11 (SIGSEGV)."),
     ],
@@ -109,7 +108,6 @@ def test_a_crash_costs_only_its_own_attempt(processes, tmp_path, way, message):
     processes.check_invariants([neighbour.id, crashing.id])
 
 
-@pytest.mark.thorough
 def test_a_crash_in_c_records_the_stack(processes):
     processes.worker(*QUEUE)
 
@@ -119,7 +117,6 @@ def test_a_crash_in_c_records_the_stack(processes):
     assert "in dereference_null" in traceback_of(processes, crashing.id)
 
 
-@pytest.mark.thorough
 def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_path):
     gate = tmp_path / "gate"
     processes.worker(*QUEUE, durations={"LEASE_DURATION": 600.0})
@@ -131,7 +128,6 @@ def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_p
     wait_until(lambda: is_gone(int(Path(f"{gate}.pid").read_text())), "the fork is killed")
 
 
-@pytest.mark.thorough
 def test_a_handler_that_holds_the_gil_keeps_its_lease(processes, tmp_path):
     gate = tmp_path / "gate"
     durations = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
@@ -178,7 +174,6 @@ def test_a_handler_that_does_not_end_is_killed_with_all_it_has_started(processes
     wait_until(lambda: is_gone(started), "so is the program that it had started")
 
 
-@pytest.mark.thorough
 def test_a_cancelled_handler_is_notified_and_killed_if_it_keeps_running(processes, tmp_path):
     durations = {"TIMEOUT_GRACE": 0.5}
     processes.worker(*QUEUE, durations=durations)
@@ -208,7 +203,6 @@ def test_a_handler_sees_that_its_job_was_cancelled(processes):
     assert "was killed" not in worker.output()
 
 
-@pytest.mark.thorough
 def test_a_handler_whose_lease_is_lost_is_killed_and_no_other(processes, tmp_path):
     gate = tmp_path / "gate"
     worker = processes.worker(*QUEUE, durations={"TIMEOUT_GRACE": 0.5})
@@ -243,7 +237,6 @@ def test_a_signal_to_every_process_drains_the_worker_and_ends_no_handler(process
     processes.check_invariants([job.id])
 
 
-@pytest.mark.thorough
 def test_a_program_that_a_handler_starts_can_be_stopped(processes):
     """It inherits neither that signals are blocked nor that they are ignored."""
     processes.worker(*QUEUE)
@@ -270,7 +263,7 @@ def test_jobs_running_at_the_deadline_are_killed_and_requeued_uncounted(processe
 
 
 @pytest.mark.parametrize(
-    "handler", [gated_apart, pytest.param(hold_interpreter, marks=pytest.mark.thorough)]
+    "handler", [gated_apart, pytest.param(hold_interpreter, marks=pytest.mark.exhaustive)]
 )
 def test_a_worker_that_is_killed_leaves_no_process_behind(processes, tmp_path, handler):
     gate = tmp_path / "gate"
@@ -289,7 +282,6 @@ def test_a_worker_that_is_killed_leaves_no_process_behind(processes, tmp_path, h
     processes.check_invariants([job.id])
 
 
-@pytest.mark.thorough
 def test_an_atomic_job_has_its_effect_once_whenever_its_process_dies(processes, tmp_path):
     processes.connection.execute("CREATE TABLE effects (job_id bigint NOT NULL)")
     try:
@@ -324,7 +316,7 @@ def test_a_result_that_is_too_large_does_not_undo_the_success(processes):
     ("limit", "size", "reason"),
     [
         ({"PROCESS_MAX_JOBS": 2}, 1, "jobs=2"),
-        pytest.param({"PROCESS_MAX_MEMORY_BYTES": 1}, 1, "bytes=", marks=pytest.mark.thorough),
+        pytest.param({"PROCESS_MAX_MEMORY_BYTES": 1}, 1, "bytes=", marks=pytest.mark.exhaustive),
     ],
 )
 def test_a_process_is_replaced_at_its_limits(processes, limit, size, reason):
@@ -340,7 +332,6 @@ def test_a_process_is_replaced_at_its_limits(processes, limit, size, reason):
     processes.check_invariants(jobs)
 
 
-@pytest.mark.thorough
 def test_jobs_are_requeued_when_processes_cannot_start(processes, tmp_path):
     processes.environment["PGJOBS_TEST_BROKEN_PROCESSES"] = "1"
     worker = processes.worker(*QUEUE)

@@ -7,7 +7,7 @@ import pytest
 from tests.acceptance.jobs import stall_in_loop, stall_in_process, stall_in_thread
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 DURATIONS = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.2}
 
@@ -16,8 +16,8 @@ DURATIONS = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.2}
     "handler",
     [
         stall_in_thread,
-        pytest.param(stall_in_loop, marks=pytest.mark.thorough),
-        pytest.param(stall_in_process, marks=pytest.mark.thorough),
+        pytest.param(stall_in_loop, marks=pytest.mark.exhaustive),
+        pytest.param(stall_in_process, marks=pytest.mark.exhaustive),
     ],
 )
 def test_only_a_stalled_handler_loses_its_lease(processes, tmp_path, handler):

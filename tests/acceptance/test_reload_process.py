@@ -11,8 +11,9 @@ import pytest
 
 from tests import factories
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 JOBS = """
     from django_pgjobs import job
@@ -120,7 +121,6 @@ def drain_for_version_2(processes, project, worker, gate):
     return job
 
 
-@pytest.mark.thorough
 def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_new(
     processes, project, reloading, tmp_path
 ):
@@ -147,7 +147,6 @@ def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_ne
     processes.check_invariants([old, new])
 
 
-@pytest.mark.thorough
 def test_a_job_that_outlives_the_shutdown_timeout_is_requeued(
     processes, project, reloading, tmp_path
 ):
@@ -181,13 +180,14 @@ FAILS_A_CHECK = """
 
 @pytest.mark.parametrize(
     ("code", "reason"),
-    [
-        (NO_SYNTAX, "SyntaxError: invalid syntax"),
-        (FAILS_A_CHECK, "(edited.E001) This is wrong."),
-    ],
+    sample(
+        [
+            (NO_SYNTAX, "SyntaxError: invalid syntax"),
+            (FAILS_A_CHECK, "(edited.E001) This is wrong."),
+        ]
+    ),
     ids=["syntax", "check"],
 )
-@pytest.mark.thorough
 def test_code_that_does_not_load_changes_nothing_until_it_is_repaired(
     processes, project, reloading, code, reason
 ):
@@ -203,7 +203,6 @@ def test_code_that_does_not_load_changes_nothing_until_it_is_repaired(
     assert version_of(processes, enqueue()) == 3
 
 
-@pytest.mark.thorough
 def test_invalid_settings_do_not_trigger_a_reload(processes, project, reloading):
     worker = reloading()
 
@@ -215,7 +214,6 @@ def test_invalid_settings_do_not_trigger_a_reload(processes, project, reloading)
     assert starts_of(worker) == 1
 
 
-@pytest.mark.thorough
 def test_code_that_is_broken_while_the_worker_drains_is_waited_for(
     processes, project, reloading, tmp_path
 ):
@@ -232,7 +230,6 @@ def test_code_that_is_broken_while_the_worker_drains_is_waited_for(
     assert version_of(processes, old) == 1
 
 
-@pytest.mark.thorough
 def test_a_signal_stops_a_worker_that_is_draining_for_a_reload(
     processes, project, reloading, tmp_path
 ):
@@ -248,7 +245,6 @@ def test_a_signal_stops_a_worker_that_is_draining_for_a_reload(
     assert version_of(processes, job) == 1
 
 
-@pytest.mark.thorough
 def test_a_worker_without_the_option_keeps_its_code(processes, project, reloading):
     """Reloading is off by default."""
     reloads = reloading("--queues", "default")

@@ -13,8 +13,9 @@ from django_pgjobs import operations
 from tests.acceptance import sharing_jobs as jobs
 from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -25,7 +26,7 @@ def worker(processes):
 
 
 @pytest.mark.parametrize(
-    ("pool", "timeout"), [("threads", None), ("async", 0.5), ("processes", 0.5)]
+    ("pool", "timeout"), sample([("threads", None), ("async", 0.5), ("processes", 0.5)])
 )
 def test_later_jobs_use_what_an_interrupted_job_has_started(processes, worker, pool, timeout):
     before, after = processes.folder / "before", processes.folder / "after"

@@ -7,8 +7,9 @@ import pytest
 from tests import factories
 from tests.acceptance.jobs import bystander
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 POOLS = ["threads", "processes", "async"]
 
@@ -29,7 +30,7 @@ def run_in_one_slot(processes, pool, *functions):
     return worker
 
 
-@pytest.mark.parametrize("pool", POOLS)
+@pytest.mark.parametrize("pool", sample(POOLS))
 def test_a_loop_that_is_left_running_is_suspended_until_it_is_used_again(processes, pool):
     cached = ["use_cached", "query", "use_cached", "stop_cached", "query"]
 
@@ -46,7 +47,7 @@ def test_connections_that_are_opened_under_such_a_loop_return_to_the_pool(proces
     run_in_one_slot(processes, "threads", *["query_under_loop"] * 3)
 
 
-@pytest.mark.parametrize("pool", POOLS)
+@pytest.mark.parametrize("pool", sample(POOLS))
 def test_the_connections_of_a_handlers_threads_return_to_the_pool(processes, pool):
     functions = ["query_in_threads", "query", "query_in_one_thread_after_another"]
 

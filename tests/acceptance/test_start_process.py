@@ -15,7 +15,7 @@ import pytest
 from tests.fix_workers import PATIENCE, ROOT, wait_until
 from tools.postgres import PostgresServer
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -63,7 +63,6 @@ def worker(server, tmp_path):
         process.wait(PATIENCE)
 
 
-@pytest.mark.thorough
 def test_it_starts_when_the_server_comes_up(server, worker):
     process, log = worker
 
@@ -82,7 +81,6 @@ def test_it_can_be_stopped_while_it_waits(worker):
     assert process.wait(PATIENCE) == 0
 
 
-@pytest.mark.thorough
 def test_an_outage_costs_little_and_ends_without_a_restart(server, worker):
     """All of its loops fail many times, but log only a few errors."""
     process, log = worker

@@ -8,7 +8,7 @@ import pytest
 
 from tests.acceptance.jobs import quick, stuck
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 SOON = {"TIMEOUT_GRACE": 0.2}
 

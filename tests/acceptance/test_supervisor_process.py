@@ -11,7 +11,7 @@ from tests.acceptance.jobs import gated, quick
 from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -48,7 +48,6 @@ def test_sigterm_drains_all_workers(processes, supervisor, tmp_path):
     processes.check_invariants(jobs)
 
 
-@pytest.mark.thorough
 def test_a_worker_that_is_killed_is_replaced_and_its_job_runs_again(
     processes, supervisor, tmp_path
 ):
@@ -83,7 +82,6 @@ def test_when_the_supervisor_is_killed_its_workers_drain(processes, supervisor, 
     processes.check_invariants([job.id])
 
 
-@pytest.mark.thorough
 def test_a_second_signal_ends_all_at_once_and_the_job_comes_back(processes, supervisor, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -101,7 +99,6 @@ def test_a_second_signal_ends_all_at_once_and_the_job_comes_back(processes, supe
     processes.check_invariants([job.id])
 
 
-@pytest.mark.thorough
 def test_two_signals_at_once_are_one_request(processes, supervisor, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))

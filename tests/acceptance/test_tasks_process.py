@@ -12,7 +12,7 @@ from tests import factories
 from tests.app import tasks
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 LINE = re.compile(r"Task id=(\d+) path=(\S+) state=(\w+)")
 

@@ -13,8 +13,9 @@ from django_pgjobs.observability.status.health import read_health
 from tests.acceptance.jobs import quick
 from tests.chaos.proxy import Proxy
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -27,7 +28,7 @@ def proxy(connection):
 
 @pytest.mark.parametrize(
     "command",
-    [["pgjobs_worker"], ["pgjobs_worker", "--processes", "1"], ["pgjobs_maintain"]],
+    sample([["pgjobs_worker"], ["pgjobs_worker", "--processes", "1"], ["pgjobs_maintain"]]),
     ids=" ".join,
 )
 def test_they_can_be_stopped(through, proxy, command):
@@ -48,7 +49,6 @@ def test_they_start_when_the_network_is_back(through, proxy):
     wait_until(lambda: "worker started" in process.output(), "the worker starts")
 
 
-@pytest.mark.thorough
 def test_the_health_check_reports_cut_off_processes_and_their_return(through, proxy, connection):
     """Within one lease, here 3 s, which is how long a worker may be unresponsive."""
 
@@ -81,7 +81,6 @@ def test_the_health_check_reports_cut_off_processes_and_their_return(through, pr
     through.wait_for_status(job.id, "completed")
 
 
-@pytest.mark.thorough
 def test_a_worker_can_be_stopped_when_the_network_drops_all_packets(through, proxy):
     proxy.lighten()
     # No statement times out before the test does.

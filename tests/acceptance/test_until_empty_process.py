@@ -14,10 +14,10 @@ from tests.acceptance.jobs import enqueue_late, quick
 from tests.app.jobs import fail, noop
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.essential
+@pytest.mark.quick
 def test_a_worker_ends_when_no_job_is_left_that_could_run_now(processes):
     enqueue_many(quick.prepare(number=number) for number in range(500))
     enqueue_late.enqueue()
@@ -83,7 +83,6 @@ def test_it_waits_for_a_job_that_another_process_is_unblocking(processes, connec
     assert processes.status_of(child.id) == "completed"
 
 
-@pytest.mark.thorough
 def test_chains_and_callbacks_run_to_the_end_when_unblocking_is_slow(processes, connect):
     with transaction.atomic():
         batch = enqueue_batch([noop.prepare(), noop.prepare()])

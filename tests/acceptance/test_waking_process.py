@@ -15,7 +15,7 @@ from tests.fix_workers import wait_until
 from tests.own_server import insert_job
 from tests.worker.claims import configure
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 #: Their next poll would be in five minutes.
 HARDLY_POLLS = {"POLL_INTERVAL": 300.0}
@@ -115,7 +115,7 @@ def test_an_idle_worker_recovers_when_its_backends_are_terminated(processes):
     assert processes.events("end")[0].pid == worker.pid
 
 
-@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.exhaustive), 2])
 def test_a_tenant_at_its_cap_continues_when_an_attempt_ends(processes, workers):
     configure(processes.connection, 7, cap=2)
     for _ in range(workers):
@@ -128,7 +128,7 @@ def test_a_tenant_at_its_cap_continues_when_an_attempt_ends(processes, workers):
     processes.check_invariants([job.id for job in jobs])
 
 
-@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.exhaustive), 2])
 def test_blocked_jobs_continue_when_an_attempt_ends(processes, workers):
     for _ in range(workers):
         processes.worker(durations=HARDLY_POLLS)

@@ -15,20 +15,20 @@ from tests.acceptance.jobs import (
 )
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize(
     ("thread", "error", "work"),
     [
         ("claimer", MemoryError, quick),
-        pytest.param("finisher", MemoryError, quick, marks=pytest.mark.thorough),
-        pytest.param("heartbeat", MemoryError, quick, marks=pytest.mark.thorough),
-        pytest.param("listener", MemoryError, quick, marks=pytest.mark.thorough),
-        pytest.param("loop-watch", MemoryError, quick, marks=pytest.mark.thorough),
+        pytest.param("finisher", MemoryError, quick, marks=pytest.mark.exhaustive),
+        pytest.param("heartbeat", MemoryError, quick, marks=pytest.mark.exhaustive),
+        pytest.param("listener", MemoryError, quick, marks=pytest.mark.exhaustive),
+        pytest.param("loop-watch", MemoryError, quick, marks=pytest.mark.exhaustive),
         # A service of maintenance that runs out of memory is tried again.
-        pytest.param("maintenance", SystemExit, quick, marks=pytest.mark.thorough),
-        pytest.param("process-1", MemoryError, quick_apart, marks=pytest.mark.thorough),
+        pytest.param("maintenance", SystemExit, quick, marks=pytest.mark.exhaustive),
+        pytest.param("process-1", MemoryError, quick_apart, marks=pytest.mark.exhaustive),
     ],
 )
 def test_a_worker_exits_when_one_of_its_threads_dies(processes, thread, error, work):
@@ -52,7 +52,6 @@ def test_a_worker_exits_when_one_of_its_threads_dies(processes, thread, error, w
     processes.check_invariants(jobs)
 
 
-@pytest.mark.thorough
 def test_a_worker_exits_when_its_heartbeat_hangs(processes, tmp_path):
     gate = tmp_path / "gate"
     job_id = gated.enqueue(gate=str(gate)).id
@@ -71,7 +70,6 @@ def test_a_worker_exits_when_its_heartbeat_hangs(processes, tmp_path):
     assert "hang_in_a_receiver" in output
 
 
-@pytest.mark.thorough
 def test_a_worker_exits_when_its_claimer_hangs(processes, tmp_path):
     processes.environment["PGJOBS_TEST_HANG"] = str(tmp_path / "never")
     job_id = break_thread.enqueue(name="pgjobs-claimer", error="Hang").id
@@ -86,7 +84,6 @@ def test_a_worker_exits_when_its_claimer_hangs(processes, tmp_path):
     processes.wait_for_status(job_id, "completed")
 
 
-@pytest.mark.thorough
 def test_a_worker_exits_when_its_event_loop_is_broken(processes):
     broken = break_loop.enqueue().id
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 1})

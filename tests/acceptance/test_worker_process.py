@@ -28,11 +28,12 @@ from tests.acceptance.jobs import (
     until_cancelled,
 )
 from tests.fix_workers import PATIENCE, wait_until
+from tests.tiers import sample
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("count", [4_000, pytest.param(10_000, marks=pytest.mark.exhaustive)])
 def test_thousands_of_jobs_run_once_each_in_two_workers(processes, count):
     workers = [processes.worker(), processes.worker()]
@@ -47,7 +48,7 @@ def test_thousands_of_jobs_run_once_each_in_two_workers(processes, count):
     processes.check_invariants(enqueued)
 
 
-@pytest.mark.essential
+@pytest.mark.quick
 def test_a_job_of_a_killed_worker_runs_again(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.maintenance()
@@ -69,7 +70,7 @@ def test_a_job_of_a_killed_worker_runs_again(processes, tmp_path):
     processes.check_invariants([job.id])
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 def test_by_default_a_job_of_a_killed_worker_runs_again_within_a_minute(processes):
     names = ("LEASE_DURATION", "HEARTBEAT_INTERVAL", "REAPER_INTERVAL", "POLL_INTERVAL")
     defaults = PgJobsSettings()
@@ -136,9 +137,9 @@ def test_a_running_job_sees_its_cancellation_before_the_next_heartbeat(processes
     "handler",
     [
         gated,
-        pytest.param(gated_async, marks=pytest.mark.thorough),
-        pytest.param(gated_in_transaction, marks=pytest.mark.thorough),
-        pytest.param(gated_async_in_thread, marks=pytest.mark.thorough),
+        pytest.param(gated_async, marks=pytest.mark.exhaustive),
+        pytest.param(gated_in_transaction, marks=pytest.mark.exhaustive),
+        pytest.param(gated_async_in_thread, marks=pytest.mark.exhaustive),
     ],
 )
 def test_a_job_longer_than_four_leases_runs_once(processes, tmp_path, handler):
@@ -179,7 +180,7 @@ def test_what_was_claimed_behind_a_longer_job_runs_elsewhere(processes, tmp_path
     processes.check_invariants([job.id for job in (*learned, long, *others)])
 
 
-@pytest.mark.essential
+@pytest.mark.quick
 def test_sigterm_lets_running_jobs_finish_and_requeues_the_others(processes, tmp_path):
     gate = tmp_path / "gate"
     running = [gated.enqueue(gate=str(gate)).id for _ in range(2)]
@@ -199,7 +200,6 @@ def test_sigterm_lets_running_jobs_finish_and_requeues_the_others(processes, tmp
     processes.check_invariants([*running, waiting], quiet=False)
 
 
-@pytest.mark.thorough
 def test_a_job_still_running_at_the_deadline_is_requeued_uncounted(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -219,7 +219,9 @@ def test_a_job_still_running_at_the_deadline_is_requeued_uncounted(processes, tm
     processes.check_invariants([job.id])
 
 
-@pytest.mark.parametrize("job", [gated, gated_async, gated_apart], ids=lambda job: job.name)
+@pytest.mark.parametrize(
+    "job", sample([gated, gated_async, gated_apart]), ids=lambda job: job.name
+)
 def test_a_job_that_must_not_run_twice_is_dead_after_the_deadline(processes, tmp_path, job):
     once = job.using(max_attempts=1, queue="default")
     started = once.enqueue(gate=str(tmp_path / "gate"))
@@ -235,7 +237,6 @@ def test_a_job_that_must_not_run_twice_is_dead_after_the_deadline(processes, tmp
     assert f"will not run again. id={started.id}" in worker.output()
 
 
-@pytest.mark.thorough
 def test_a_second_signal_ends_the_worker_at_once_and_its_job_comes_back(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -286,7 +287,6 @@ def test_a_worker_under_timeout_drains(processes, tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
-@pytest.mark.thorough
 def test_a_job_that_kills_its_worker_is_dead_after_its_attempts(processes):
     job = kill_own_process.enqueue()
     processes.maintenance()
@@ -304,7 +304,7 @@ def test_a_job_that_kills_its_worker_is_dead_after_its_attempts(processes):
     processes.check_invariants([job.id])
 
 
-@pytest.mark.essential
+@pytest.mark.quick
 def test_nothing_runs_before_the_commit(processes):
     processes.worker()
     with transaction.atomic():

@@ -14,6 +14,8 @@ from django_pgjobs.adapters.asgiref import CALLER, LANES
 from django_pgjobs.celery.connections import call_blocking
 from django_pgjobs.worker.pools.lanes import Lane
 
+pytestmark = pytest.mark.quick
+
 
 def test_the_installed_version_is_as_assumed_even_inside_an_event_loop(probe_again):
     async def probe():

@@ -11,6 +11,8 @@ from django_pgjobs import EnqueuedJob
 from django_pgjobs.adapters.moved_modules import MOVED
 from django_pgjobs.store.sql import plans
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.mark.parametrize("old", MOVED)
 def test_the_old_path_leads_to_the_same_module(old):

@@ -12,6 +12,8 @@ from django_pgjobs.outbox.http_requests import HOOKS
 from django_pgjobs.outbox.kafka import STOPPING
 from django_pgjobs.outbox.targets import get_target
 
+pytestmark = pytest.mark.quick
+
 WEBHOOKS = {"BACKEND": "django_pgjobs.outbox.webhooks.Webhooks"}
 KAFKA = {"BACKEND": "django_pgjobs.outbox.kafka.Kafka", "SERVERS": "unused"}
 

@@ -17,6 +17,8 @@ from django_pgjobs.store.connections.stateless import execute_together
 from django_pgjobs.worker.run.connections import reuse as connection_reuse
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 
+pytestmark = pytest.mark.quick
+
 
 def test_the_installed_version_is_as_assumed():
     assert [one.problem for one in (TIMEOUTS, REUSE, PIPELINES)] == [None] * 3

@@ -15,6 +15,8 @@ from django_pgjobs.sentry.scrubbing import SCRUBBING, install_scrubbers
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.worker import Worker
 
+pytestmark = pytest.mark.quick
+
 
 class FixedOptions(dict):
     """The options of a client that reads them only when it is created."""

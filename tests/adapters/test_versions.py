@@ -10,6 +10,8 @@ from django_pgjobs.adapters.versions import NEWEST_TESTED
 from django_pgjobs.worker.startup_checks import StartupChecks
 from tests.worker.options import worker_options
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def start(monkeypatch, caplog):

@@ -269,7 +269,7 @@ def test_an_idempotency_key_is_as_private_as_the_arguments_it_is_made_of(viewer,
         assert bool(found.context.get("problem")) is (client is viewer)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_a_nul_in_a_parameter_breaks_no_page(operator):
     values = dict.fromkeys(("q", "id", "job", "queue", "fingerprint", "before"), "\x00")
 

@@ -156,7 +156,7 @@ def check(sql, plan):
     "status",
     [
         # These have the index of another state.
-        pytest.param(status, marks=pytest.mark.thorough)
+        pytest.param(status, marks=pytest.mark.exhaustive)
         if status in {"scheduled", "retryable", "waiting", "cancelled"}
         else status
         for status in ["", "waiting", *JobStatus.values]

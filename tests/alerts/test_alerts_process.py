@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.maintenance.partitions import Partitioner
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 
 def send_alerts(processes, smtp):

@@ -27,6 +27,8 @@ from tests.alerts.watching import received
 from tests.fix_workers import wait_until
 from tests.security.roles import create_role
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["received"]
 
 HOUR = timedelta(hours=1)

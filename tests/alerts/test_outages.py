@@ -14,6 +14,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests.alerts.watching import received
 from tests.fix_workers import wait_until
+from tests.tiers import sample
 
 __all__ = ["received"]
 
@@ -134,10 +135,11 @@ def test_a_database_that_starts_late_is_no_outage(start, connection, received):
     assert received == []
 
 
-@pytest.mark.process
 @pytest.mark.parametrize(
     "command",
-    ["pgjobs_maintain", "pgjobs_worker --maintain", "pgjobs_worker --maintain --processes=2"],
+    sample(
+        ["pgjobs_maintain", "pgjobs_worker --maintain", "pgjobs_worker --maintain --processes=2"]
+    ),
 )
 def test_a_process_alerts_while_it_waits_for_the_database(processes, web, tmp_path, command):
     name = processes.connection.info.dbname

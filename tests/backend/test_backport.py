@@ -13,6 +13,8 @@ from django_pgjobs.adapters import compat
 from tests.app.tasks import echo as second
 from tests.app.tasks import echo_of_backport as first
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.mark.django_db
 @pytest.mark.parametrize(

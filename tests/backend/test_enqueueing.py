@@ -34,7 +34,7 @@ from tests.app import tasks
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs, complete, end
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 PATH = "tests.app.tasks"
 BACKEND = "django_pgjobs.backend.PgJobsBackend"

@@ -21,7 +21,7 @@ from django_pgjobs.exceptions import InvalidPayload, JobTimeout, PayloadTooLarge
 from tests.app import tasks
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.usefixtures("worker")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("worker")]
 
 
 @pytest.fixture(autouse=True)

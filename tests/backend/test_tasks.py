@@ -14,6 +14,8 @@ from tests import app
 from tests.app import tasks
 from tests.fix_workers import wait_until
 
+pytestmark = pytest.mark.quick
+
 #: A task module whose import blocks until the test opens the gate.
 MODULE = """
 from tests.app.tasks import task

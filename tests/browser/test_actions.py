@@ -48,7 +48,7 @@ ACTIONS = [
 ANSWERS = {"reason": "A test.", "at": "2099-01-01T03:14", "priority": "5", "target": "2 min"}
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_every_action_works_without_scripts(visitor, pages, subtests, settings):
     settings.PGJOBS = {"LEASE_DURATION": timedelta(hours=2)}
@@ -77,7 +77,7 @@ def answer_and_press(page, button):
             control.press("Enter")
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_a_form_is_saved(visitor, pages):
     page = visitor.open(pages["form tenant"])
 

@@ -37,7 +37,7 @@ OTHERS = (
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("names", [SOME, pytest.param(OTHERS, marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("names", [SOME, pytest.param(OTHERS, marks=pytest.mark.exhaustive)])
 def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, names, monkeypatch):
     monkeypatch.setattr(list_page, "PAGE", 6)
     connection.execute(LENGTHEN)

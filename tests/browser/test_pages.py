@@ -16,12 +16,13 @@ from django_pgjobs.admin.jobs import list_page
 from tests import factories
 from tests.browser.viewing import IS_COMPLETE
 from tests.fix_browser import check_accessibility, has_overflow
+from tests.tiers import sample
 
 #: Width, whether it is dark, and which pages; None for all.
 VIEWS = [
     pytest.param(390, True, ("overview", "jobs dead", "job dead"), id="phone-dark-some"),
-    pytest.param(390, True, None, id="phone-dark", marks=pytest.mark.thorough),
-    pytest.param(1280, False, None, id="desk-light", marks=pytest.mark.thorough),
+    pytest.param(390, True, None, id="phone-dark", marks=pytest.mark.exhaustive),
+    pytest.param(1280, False, None, id="desk-light", marks=pytest.mark.exhaustive),
 ]
 if IS_COMPLETE:
     VIEWS += [
@@ -75,23 +76,24 @@ def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
     assert page.locator("form[action$='/logout/']").count()
 
 
-@pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("theme", "chosen"),
-    [
-        ("unfold", "the_theme_shows or an_engineer_finds or a_form_is_saved"),
-        ("grappelli", "controls_are_usable"),
-        ("jazzmin", "controls_are_usable"),
-    ],
+    sample(
+        [
+            ("unfold", "the_theme_shows or an_engineer_finds or a_form_is_saved"),
+            ("grappelli", "controls_are_usable"),
+            ("jazzmin", "controls_are_usable"),
+        ]
+    ),
     ids=["unfold", "grappelli", "jazzmin"],
 )
 def test_in_another_theme(theme, chosen):
     if find_spec(theme) is None:
         pytest.skip(f"{theme} is not installed.")
     # INSTALLED_APPS can't change within a process. The subprocess starts its own database server.
-    command = ["pytest", f"--ds=tests.browser.{theme}_settings", "-m", "", "-k", chosen]
+    command = ["pytest", f"--ds=tests.browser.{theme}_settings", "--tier=all", "-k", chosen]
     environment = {
         name: value
         for name, value in os.environ.items()

@@ -6,11 +6,12 @@ import pytest
 
 from tests.celery.kills.running import run_kills
 from tests.fix_database import url_of
+from tests.tiers import sample
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("worker", ["celery", "pgjobs_worker"])
+@pytest.mark.parametrize("worker", sample(["celery", "pgjobs_worker"]))
 def test_no_task_is_lost_and_every_chord_body_runs_while_workers_are_killed(
     connection, tmp_path, worker
 ):

@@ -10,7 +10,7 @@ from tests.celery.suite.running import Setup, run_suite
 from tests.programs import require_program
 from tools.upstream_tests import FetchError, find_tests
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 #: Every supported version of Celery has these, and none sleeps or has a short timeout.
 TESTS = (
@@ -40,7 +40,7 @@ TESTS = (
 
 
 @pytest.mark.parametrize(
-    "worker", ["celery", pytest.param("pgjobs_worker", marks=pytest.mark.thorough)]
+    "worker", ["celery", pytest.param("pgjobs_worker", marks=pytest.mark.exhaustive)]
 )
 def test_celery_passes_its_own_tests_with_our_transport_and_backend(conninfo, tmp_path, worker):
     require_program("redis-server")

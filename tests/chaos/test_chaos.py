@@ -11,7 +11,7 @@ from tests.chaos.steps import run_step_kills
 
 SECONDS = 10.0
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 def test_no_guarantee_is_broken(tmp_path):
@@ -22,7 +22,6 @@ def test_no_guarantee_is_broken(tmp_path):
     assert verdict.figures["attempts that did not succeed"]["lost"] > 0
 
 
-@pytest.mark.thorough
 @pytest.mark.usefixtures("original_settings")
 def test_workers_that_have_lost_their_jobs_are_fenced_off(tmp_path):
     verdict = run_zombies(tmp_path)
@@ -32,7 +31,7 @@ def test_workers_that_have_lost_their_jobs_are_fenced_off(tmp_path):
     assert verdict.figures["jobs whose handlers came to their end more than once"] > 0
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 def test_workers_without_a_fencing_check_are_detected(tmp_path):
     verdict = run_zombies(tmp_path, mutant="unfenced")
 
@@ -40,7 +39,6 @@ def test_workers_without_a_fencing_check_are_detected(tmp_path):
     assert "I13" in broken
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("jobs", "gated"),
     [pytest.param(2_000, False, marks=pytest.mark.exhaustive), (900, True)],
@@ -54,7 +52,6 @@ def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     assert verdict.figures["attempts that did not succeed"]["lost"] > 0
 
 
-@pytest.mark.thorough
 def test_killed_workers_apply_each_atomic_step_once(tmp_path):
     verdict = run_step_kills(tmp_path, workflows=200, kills=3, milliseconds=100)
 

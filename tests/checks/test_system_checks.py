@@ -11,6 +11,8 @@ from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
 from tests.docs.blocks import DOCS, blocks_of
 
+pytestmark = pytest.mark.quick
+
 OURS = "django_pgjobs.routers.PgJobsRouter"
 
 

@@ -13,7 +13,6 @@ SEED = 1
 SCENARIOS = range(1, 41)
 
 
-@pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_random_combinations_keep_the_promises(tmp_path):
@@ -28,11 +27,8 @@ def test_random_combinations_keep_the_promises(tmp_path):
     assert {"stepped", "output", "exhausted"} <= {line["event"] for line in lines}
 
 
-@pytest.mark.thorough
-@pytest.mark.process
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-@pytest.mark.old_bugs
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     (release,) = [release for release in RELEASES if str(release) == "83bd9a3"]
     code = extract(release, tmp_path / "code")

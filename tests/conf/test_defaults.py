@@ -28,6 +28,8 @@ from tests import factories
 from tests.docs.blocks import DOCS
 from tests.store.calls import claim_jobs
 
+pytestmark = pytest.mark.quick
+
 RECOMMENDED = {"DEFAULTS": "0.4"}
 
 

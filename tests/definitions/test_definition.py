@@ -16,6 +16,8 @@ from django_pgjobs.definitions.arguments.codec import Typed
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload
 
+pytestmark = pytest.mark.quick
+
 
 def handler(left, right=2):
     pass

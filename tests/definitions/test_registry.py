@@ -11,6 +11,8 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
 from django_pgjobs.exceptions import DuplicateJobName, UnknownJob
 
+pytestmark = pytest.mark.quick
+
 
 def send():
     pass

@@ -25,6 +25,8 @@ from django_pgjobs.exceptions import (
     UndecodablePayload,
 )
 
+pytestmark = pytest.mark.quick
+
 SECOND = timedelta(seconds=1)
 
 

@@ -55,7 +55,7 @@ def test_a_worker_has_the_time_that_it_needs_to_stop(file):
     assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SLACK
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["shop-worker@.service", "shop-maintenance.service"])
 def test_systemd_understands_each_line_of_a_unit(name, tmp_path):
     unit, text = tmp_path / name, (DEPLOY / name).read_text(encoding="utf-8")
@@ -143,9 +143,7 @@ class Image:
         self.command = json.loads(rest)
 
 
-@pytest.mark.process
 @pytest.mark.slow
-@pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_the_steps_of_the_image_make_a_worker(processes, tmp_path):
     image = Image(tmp_path / "image", ROOT)

@@ -12,7 +12,7 @@ from tools.pgbouncer import PgBouncer
 
 from .reader import Reader, quickstart_blocks, wait_for
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 MODELS = """
 from django.db import models

@@ -18,7 +18,7 @@ __all__ = ["web"]
 
 CHECKLIST = DOCS / "start" / "production.md"
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
 class Operator(TutorialReader):

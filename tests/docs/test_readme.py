@@ -15,7 +15,7 @@ from .reader import Stranger, quickstart_blocks, wait_for
 #: Versions of Django, each with versions of Python that it runs on.
 DJANGOS = {"5.2": ("3.11", "3.12"), "6.1": ("3.13", "3.12", "3.14")}
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
 class Newcomer(Stranger):

@@ -20,7 +20,7 @@ __all__ = ["smtp"]
 
 RECIPES = DOCS / "guide" / "recipes.md"
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 #: The module that the page leaves to its reader.
 GENRES = """

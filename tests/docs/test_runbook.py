@@ -78,7 +78,7 @@ def test_why_names_the_job_and_its_paused_queue(follow):
     assert "'mail'" in follow("Why is my job not running?", _4712=job.id)
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_no_worker(follow, health):
     quick.enqueue()
     assert [one.subject for one in health().problems if one.is_error] == [Subject.SITE]

@@ -12,7 +12,7 @@ from django.core.management import call_command
 
 from .blocks import DOCS, blocks_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PAGES = ("start/tutorial.md", "guide/testing.md", "reference/testing.md")
 
@@ -56,12 +56,10 @@ def write(path, code, *, is_appended=False):
         file.write(f"\n\n{code}")
 
 
-@pytest.mark.thorough
 def test_the_examples_pass_with_django(project):
     assert "\nOK\n" in project("manage.py", "test", "--noinput")
 
 
-@pytest.mark.thorough
 def test_the_examples_pass_with_pytest(project):
     options = ("--ds=bookshop.settings", "--nomigrations", "-Werror")
 

@@ -10,7 +10,7 @@ from tests.docs.tutorial import TUTORIAL, TutorialReader
 
 from .blocks import blocks_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -20,7 +20,6 @@ def reader(tmp_path):
         yield reader
 
 
-@pytest.mark.thorough
 def test_the_tutorial_does_what_it_says(reader):
     for block in blocks_of(TUTORIAL):
         reader.follow(block)

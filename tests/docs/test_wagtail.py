@@ -34,7 +34,7 @@ from home.models import HomePage
 print("found", HomePage.objects.search("quijote").count())
 """
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.timeout(600)

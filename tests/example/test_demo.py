@@ -17,7 +17,7 @@ import pytest
 CHECKOUT = Path(__file__).resolve().parents[2]
 COMMAND = [sys.executable, "-m", "example_project.demo"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def processes_of(pid):
     return children.read_text().split() if children.exists() else []
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 def test_the_demo_passes_its_checks(environment):
     with (CHECKOUT / "example_project" / "data" / "orders.csv").open(encoding="utf-8") as file:
         orders = len({line["order"] for line in csv.DictReader(file)})
@@ -59,7 +59,6 @@ def test_the_demo_passes_its_checks(environment):
     assert "FAIL" not in done.stdout
 
 
-@pytest.mark.thorough
 def test_an_interrupted_demo_leaves_nothing_behind(environment):
     demo = subprocess.Popen(
         COMMAND, cwd=CHECKOUT, env=environment, stdout=subprocess.PIPE, text=True

@@ -21,7 +21,7 @@ __all__ = ["database"]
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -46,7 +46,6 @@ def read_until(lines, pattern):
     raise AssertionError(f"There is no line like {pattern!r}.")
 
 
-@pytest.mark.thorough
 def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
     (password,) = read_until(shop.stdout, r"user admin, password (\S+)")
@@ -66,7 +65,6 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     assert shop.wait(timeout=30) == 0
 
 
-@pytest.mark.thorough
 def test_an_import_shows_its_progress_and_sends_one_email(shop, database):
     (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
     (logs,) = read_until(shop.stdout, r"Its logs +(\S+)/")

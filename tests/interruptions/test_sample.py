@@ -10,7 +10,6 @@ import pytest
 from tests.fix_workers import PATIENCE, ROOT
 
 pytestmark = [
-    pytest.mark.process,
     pytest.mark.slow,
     pytest.mark.skipif(sys.platform != "linux", reason="needs flock and /proc"),
 ]
@@ -21,7 +20,7 @@ pytestmark = [
     [
         # These don't wait for the grace period, so it can be long enough for a busy machine.
         "--kind timeout force --grace 30",
-        pytest.param("--kind lost overdue shutdown --grace 1", marks=pytest.mark.thorough),
+        pytest.param("--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
     ],
 )
 def test_interrupted_handlers_leave_nothing_behind(options):

@@ -24,7 +24,7 @@ from tests.security.certificates import write_certificate
 
 from .conftest import Server
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*login_data.*deprecated")
+pytestmark = [pytest.mark.quick, pytest.mark.filterwarnings("ignore:.*login_data.*deprecated")]
 
 
 def send_newsletter(count):
@@ -176,7 +176,7 @@ def test_an_idle_connection_is_closed(server, monkeypatch):
     assert not smtp._idle
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_a_reset_overtakes_a_limited_newsletter_over_tls(processes, settings, tmp_path):
     count = int(os.environ.get("PGJOBS_EMAILS", "120"))
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

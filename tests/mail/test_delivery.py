@@ -35,9 +35,10 @@ from tests import factories
 from tests.mail.sending import ANN, BOB, CAT, attempt, recipients, send
 
 # Django 6.1 deprecates fail_silently and auth_user, and aiosmtpd one of its own attributes.
-pytestmark = pytest.mark.filterwarnings(
-    "ignore:.*(fail_silently|auth_user|login_data).*deprecated"
-)
+pytestmark = [
+    pytest.mark.quick,
+    pytest.mark.filterwarnings("ignore:.*(fail_silently|auth_user|login_data).*deprecated"),
+]
 
 urlpatterns = [path("", include("django.contrib.auth.urls"))]
 

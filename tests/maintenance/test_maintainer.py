@@ -19,6 +19,8 @@ from django_pgjobs.store.connections.sessions import Session
 from tests import factories
 from tests.maintenance.services import Recording
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def start(tables):

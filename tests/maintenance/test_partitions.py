@@ -23,6 +23,8 @@ from tests import factories
 from tests.fix_database import wait_until_blocked
 from tests.store import calls, rows
 
+pytestmark = pytest.mark.quick
+
 NOON = datetime(2026, 3, 10, 12, tzinfo=UTC)
 DAY = timedelta(days=1)
 

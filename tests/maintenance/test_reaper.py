@@ -16,6 +16,8 @@ from tests import factories
 from tests.maintenance.services import EXPIRED, LEASE, make_reaper
 from tests.store.rows import select
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def reaper(connection):

@@ -32,6 +32,8 @@ from tests.app.jobs import noop
 from tests.producer.notifications import listen
 from tests.store import rows
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["listen"]
 
 

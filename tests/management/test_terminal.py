@@ -20,8 +20,6 @@ from tests import factories
 from tests.acceptance.jobs import gated
 from tests.management.calls import run
 
-thorough = pytest.mark.thorough
-
 
 class Terminal:
     """A command whose input and output are a pseudo-terminal."""
@@ -88,9 +86,9 @@ def terminal(processes):
     "command",
     [
         "pgjobs_cancel --all",
-        pytest.param("pgjobs_cancel {id} --force", marks=thorough),
-        pytest.param("pgjobs_purge {id}", marks=thorough),
-        pytest.param("pgjobs_erase --argument user=7", marks=thorough),
+        pytest.param("pgjobs_cancel {id} --force", marks=pytest.mark.exhaustive),
+        pytest.param("pgjobs_purge {id}", marks=pytest.mark.exhaustive),
+        pytest.param("pgjobs_erase --argument user=7", marks=pytest.mark.exhaustive),
     ],
 )
 def test_a_destructive_command_asks_first(terminal, command):
@@ -106,8 +104,8 @@ def test_a_destructive_command_asks_first(terminal, command):
 @pytest.mark.parametrize(
     ("options", "streams"),
     [
-        pytest.param(["--no-input"], {}, marks=thorough),
-        pytest.param([], {"stdin": subprocess.DEVNULL}, marks=thorough),
+        pytest.param(["--no-input"], {}, marks=pytest.mark.exhaustive),
+        pytest.param([], {"stdin": subprocess.DEVNULL}, marks=pytest.mark.exhaustive),
         ([], {"stdout": subprocess.DEVNULL}),
     ],
     ids=str,
@@ -119,7 +117,7 @@ def test_a_script_is_not_asked(terminal, options, streams):
     assert not ActiveJob.objects.exists()
 
 
-@thorough
+@pytest.mark.slow
 def test_pausing_an_unknown_queue_asks_before_any_is_paused(terminal):
     assert terminal("pgjobs_pause", "default", "defualt").answer("no") == 1
     assert not QueueConfig.objects.exists()
@@ -175,7 +173,7 @@ def test_health_is_text_on_a_terminal_and_json_elsewhere(terminal, capsys):
     assert json.loads(capsys.readouterr().out)["is_healthy"] is False
 
 
-@thorough
+@pytest.mark.slow
 def test_health_prints_json_to_a_terminal_on_request(terminal):
     shown = terminal("pgjobs_health", "--json")
 
@@ -191,7 +189,7 @@ def test_only_a_running_job_has_a_stack(tables):
         run("pgjobs_show", job.id, "--stack")
 
 
-@thorough
+@pytest.mark.slow
 def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.worker()
@@ -204,7 +202,7 @@ def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("end", [pytest.param(b"\n", marks=thorough), b"\x04"])
+@pytest.mark.parametrize("end", [pytest.param(b"\n", marks=pytest.mark.exhaustive), b"\x04"])
 def test_erasure_prompts_for_texts_and_can_still_ask(terminal, end):
     factories.pending_job(payload={"to": "jane@example.com"})
     erasure = terminal("pgjobs_erase", "--text", "-")

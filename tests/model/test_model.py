@@ -11,7 +11,7 @@ from tests.releases.catalog import RELEASES, extract
 SEED = 1
 
 
-@pytest.mark.process
+@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_a_few_games_agree_with_the_model():
     report = run_driver(seed=SEED, games=[17, 18])
@@ -20,7 +20,6 @@ def test_a_few_games_agree_with_the_model():
     assert "attempt succeed" in report["events"]
 
 
-@pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_package_agrees_with_the_model():
@@ -35,9 +34,7 @@ def test_the_package_agrees_with_the_model():
     }
 
 
-@pytest.mark.thorough
-@pytest.mark.process
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("original_settings")
 def test_rare_games_agree_too():
     """A fallback is redriven beside a duplicate, and a retry that is due is postponed."""
@@ -46,11 +43,8 @@ def test_rare_games_agree_too():
     assert run_driver(seed=1, games=[398])["cases"] == []
 
 
-@pytest.mark.thorough
-@pytest.mark.process
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-@pytest.mark.old_bugs
 def test_bugs_that_the_next_release_fixed_are_found_in_an_old_one(tmp_path):
     releases = {str(release): release for release in RELEASES}
     old, fixed = (extract(releases[name], tmp_path / name) for name in ("9d67a33", "3188fa1"))

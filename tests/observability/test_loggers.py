@@ -26,7 +26,7 @@ for name, logger in logging.root.manager.loggerDict.items():
 """
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_importing_the_package_before_setup_silences_none_of_our_loggers():
     disabled = subprocess.check_output(
         [sys.executable, "-c", PROGRAM], cwd=ROOT, text=True, timeout=PATIENCE

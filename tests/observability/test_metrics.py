@@ -31,6 +31,8 @@ from tests.docs.blocks import DOCS, blocks_of
 from tests.observability.backlogs import add_leader, add_worker
 from tests.programs import require_program
 
+pytestmark = pytest.mark.quick
+
 PAGE = DOCS / "operate" / "monitoring.md"
 
 PROBLEMS = ("pgjobs_problems", ("severity", "error"))
@@ -319,7 +321,7 @@ def test_alerts_and_dashboard_ask_for_metrics_and_labels_that_exist(file):
     assert set(re.findall(r"{{(\w+)}}", text)) <= labels
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_the_alerts_fire_when_they_should():
     # It comes with Debian's package prometheus.
     promtool = require_program("promtool")
@@ -330,7 +332,7 @@ def test_the_alerts_fire_when_they_should():
     subprocess.run([promtool, "test", "rules", cases], check=True)
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_the_import_error_names_the_missing_extra():
     code = (
         "import sys; sys.modules['prometheus_client'] = None; import django; django.setup(); "

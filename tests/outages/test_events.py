@@ -17,7 +17,7 @@ from tests.outages.event_jobs import charge, decline
 from tests.own_server import insert_job, make_synchronous, migrated_server
 from tests.releases.sites import Site
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 SETTINGS = {"JOB_MODULES": ["tests.outages.event_jobs"]}
 ENDS = "SELECT id, status::text, attempt, error_message FROM jobs_completed"

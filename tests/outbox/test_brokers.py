@@ -46,7 +46,7 @@ def test_committed_events_arrive_in_order(broker, settings):
     }
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("broker", ["sqs"], indirect=True)
 def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings):
     settings.PGJOBS = {"OUTBOX": {"events": broker.settings}}
@@ -64,7 +64,7 @@ def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings)
 def only(*names):
     """Run a test with these brokers. All but the first, and RabbitMQ, are further cases."""
     fast = {names[0]} - {"rabbitmq"}
-    cases = [pytest.param(one, marks=() if one in fast else pytest.mark.thorough) for one in names]
+    cases = [pytest.param(one, marks=() if one in fast else pytest.mark.slow) for one in names]
     return pytest.mark.parametrize("broker", cases, indirect=True)
 
 
@@ -119,7 +119,7 @@ def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     wait_for_delivery(send, address)
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @only("redis", "nats")
 def test_connecting_to_a_frozen_broker_times_out(broker, connect):
     send = connect(TIMEOUT=0.5)
@@ -143,7 +143,7 @@ def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @only("nats")
 def test_a_connection_that_went_silent_is_replaced(broker, connect):
     with Proxy(broker.server.port) as proxy:
@@ -190,7 +190,7 @@ def test_a_refused_batch_does_not_block_its_partition(broker, connect):
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @only("kafka")
 def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
     with KafkaProxy(broker.settings["SERVERS"]) as proxy:

@@ -19,7 +19,7 @@ from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import advance, run_jobs
 from tests.outbox.targets import SHELF
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 WEBHOOKS = "django_pgjobs.outbox.webhooks.Webhooks"
 

@@ -185,7 +185,7 @@ def test_a_body_that_never_ends_is_not_waited_for(send, receiver):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.slow)])
 def test_headers_that_never_end_time_out(configure, start_receiver, request, scheme):
     receiver = start_receiver(request.getfixturevalue("tls") if scheme == "https" else None)
     configure(TIMEOUT=1 if scheme == "http" else 3, MAX_ATTEMPTS=1)

@@ -22,7 +22,7 @@ from tools.machine import free_port
 
 from .site import answer
 
-pytestmark = [pytest.mark.thorough, pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 LIBRARIES = {
     "htmx": ("htmx.org@2.0.8", "htmx.js"),

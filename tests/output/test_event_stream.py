@@ -17,7 +17,7 @@ from tests.fix_workers import wait_until
 
 from .jobs import says
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
 
 
 def fields(event):

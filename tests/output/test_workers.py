@@ -10,7 +10,7 @@ from tests.own_server import insert_job
 
 from . import jobs
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)

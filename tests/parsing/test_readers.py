@@ -35,6 +35,8 @@ from django_pgjobs.parsing import (
     parse_time_zone,
 )
 
+pytestmark = pytest.mark.quick
+
 BERLIN = ZoneInfo("Europe/Berlin")
 NOW = datetime(2027, 2, 28, 2, tzinfo=UTC)
 HOUR = timedelta(hours=1)

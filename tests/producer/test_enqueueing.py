@@ -29,6 +29,8 @@ from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.store.calls import complete
 from tests.store.rows import select
 
+pytestmark = pytest.mark.quick
+
 EARLY = datetime(1900, 1, 1, 0, 0, 1, tzinfo=UTC)
 LATE = datetime(9799, 12, 31, tzinfo=UTC)
 CENTURY = timedelta(days=36_525)
@@ -535,9 +537,8 @@ def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, monke
     assert ids_in_order() == [kept.id]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("is_keyed", [False, True], ids=["COPY", "INSERT"])
-@pytest.mark.thorough
 def test_100000_jobs_are_enqueued_at_once(tables, is_keyed):
     jobs = prepared(range(100_000))
     if is_keyed:

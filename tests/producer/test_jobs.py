@@ -24,6 +24,8 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.testing import run_jobs
 from tests.app import jobs
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def own_registry(monkeypatch):

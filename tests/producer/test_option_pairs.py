@@ -83,9 +83,7 @@ def test_the_table_has_every_option():
     ],
     ids=str,
 )
-@pytest.mark.parametrize(
-    "size", [1, pytest.param(2, marks=[pytest.mark.slow, pytest.mark.thorough])]
-)
+@pytest.mark.parametrize("size", [1, pytest.param(2, marks=pytest.mark.exhaustive)])
 def test_no_option_is_dropped_in_silence(
     declare, settings, caplog, *, way, declared, common, full_replace, size
 ):

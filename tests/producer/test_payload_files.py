@@ -41,7 +41,7 @@ from tests import factories
 from tests.app.jobs import echo, echo_async, pay
 from tools.machine import free_port
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 LARGE = "Grüße an ada@example.com. " * 100
 KEY = new_key()

@@ -11,6 +11,8 @@ from django_pgjobs import job, schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidSchedule
 
+pytestmark = pytest.mark.quick
+
 HOUR = timedelta(hours=1)
 
 

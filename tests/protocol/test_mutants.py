@@ -30,7 +30,9 @@ MOST_SCHEDULES = 200
 PAIRS = [(mutant, killer) for mutant in MUTANTS for killer in mutant.killers]
 #: These test the scenarios, not the product, so the default run has only the first.
 KILLERS = [
-    pytest.param(mutant, killer, id=f"{mutant}-{killer}", marks=pytest.mark.thorough if n else ())
+    pytest.param(
+        mutant, killer, id=f"{mutant}-{killer}", marks=pytest.mark.exhaustive if n else ()
+    )
     for n, (mutant, killer) in enumerate(PAIRS)
 ]
 WITH_ORACLE = [mutant for mutant in MUTANTS if mutant.oracle]

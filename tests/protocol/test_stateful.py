@@ -530,7 +530,6 @@ def test_short_random_sequences_agree_with_the_model(connection):
     assert MACHINE.met["a stale claim reports while another runs the job"]
 
 
-@pytest.mark.thorough
 @pytest.mark.timeout(0 if "PGJOBS_EXAMPLES" in os.environ else 3600)
 def test_random_sequences_agree_with_the_model_and_hit_the_rare_events(connection):
     """For an overnight run, set PGJOBS_EXAMPLES=2000."""
@@ -548,12 +547,13 @@ def test_random_sequences_agree_with_the_model_and_hit_the_rare_events(connectio
     "name",
     [
         "end without the token",
-        pytest.param("complete without the token", marks=pytest.mark.thorough),
-        pytest.param("reap a suspect like any other", marks=pytest.mark.thorough),
-        pytest.param("charge the neighbours of a killer", marks=pytest.mark.thorough),
-        pytest.param("claim through an open breaker", marks=pytest.mark.thorough),
+        pytest.param("complete without the token", marks=pytest.mark.exhaustive),
+        pytest.param("reap a suspect like any other", marks=pytest.mark.exhaustive),
+        pytest.param("charge the neighbours of a killer", marks=pytest.mark.exhaustive),
+        pytest.param("claim through an open breaker", marks=pytest.mark.exhaustive),
     ],
 )
+@pytest.mark.exhaustive
 def test_random_sequences_notice_a_guard_that_is_gone(connection, name):
     (mutant,) = [mutant for mutant in MUTANTS if mutant.name == name]
 

@@ -258,7 +258,6 @@ def explore(connection, declare):
     return explore
 
 
-@pytest.mark.thorough
 @pytest.mark.timeout(3600)
 def test_no_job_passes_a_closed_gate_and_none_is_left_behind(explore):
     met = explore(int(os.environ.get("PGJOBS_EXAMPLES", "15")))
@@ -266,7 +265,7 @@ def test_no_job_passes_a_closed_gate_and_none_is_left_behind(explore):
     assert set(met) == {"limit", "group", "job", "batch", "redriven dependent"}
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("statement", "guard", "instead"),
     [

@@ -11,9 +11,10 @@ import pytest
 from tests.docs.blocks import DOCS, blocks_of
 from tests.fix_workers import wait_until
 from tests.releases.sites import new_site
+from tests.tiers import sample
 from tools.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 LOGICAL = {"wal_level": "logical", "wal_retrieve_retry_interval": 50, "fsync": False}
 OF_DJANGO = ("auth_", "django_", "payroll_")
@@ -34,7 +35,7 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
-@pytest.mark.parametrize("form", ["json", "xml"])
+@pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
     # In the copy, migrate gives the declared schedule another id.
@@ -172,7 +173,8 @@ def replicated():
 
 
 @pytest.mark.parametrize(
-    ("options", "creates"), [("", False), ("WITH (publish_via_partition_root = true)", True)]
+    ("options", "creates"),
+    sample([("", False), ("WITH (publish_via_partition_root = true)", True)]),
 )
 def test_logical_replication_survives_new_days(replicated, options, creates):
     site, copy, ids, subscribe = replicated

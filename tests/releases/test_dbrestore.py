@@ -13,7 +13,7 @@ from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 from django_pgjobs.store.maintenance.restores import list_partition_keys
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 ANNOUNCE = """
 import logging, sys

@@ -9,6 +9,8 @@ import pytest
 
 from tests.releases.catalog import CHECKSUMS, RELEASES
 
+pytestmark = pytest.mark.quick
+
 
 def checksum(path):
     # A checkout on Windows may have other line endings.

@@ -9,8 +9,9 @@ import pytest
 
 from tests.docs.blocks import DOCS, blocks_of
 from tests.releases.catalog import RELEASES
+from tests.tiers import sample
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
@@ -73,12 +74,14 @@ def test_format_1_beside_a_table_that_format_2_needs(code_of, site):
 
 @pytest.mark.parametrize(
     ("theirs", "named"),
-    [
-        ("CREATE SEQUENCE jobs_id", "jobs_id"),
-        ("CREATE TYPE job_status AS ENUM ('new')", "job_status"),
-        ("CREATE TABLE t (a int); CREATE INDEX breakers_open ON t (a)", "breakers_open"),
-        ("CREATE FUNCTION time_ago(interval) RETURNS int RETURN 1", "time_ago"),
-    ],
+    sample(
+        [
+            ("CREATE SEQUENCE jobs_id", "jobs_id"),
+            ("CREATE TYPE job_status AS ENUM ('new')", "job_status"),
+            ("CREATE TABLE t (a int); CREATE INDEX breakers_open ON t (a)", "breakers_open"),
+            ("CREATE FUNCTION time_ago(interval) RETURNS int RETURN 1", "time_ago"),
+        ]
+    ),
 )
 def test_other_kinds_of_objects_are_named_too(site, theirs, named):
     site.connection.execute(theirs)

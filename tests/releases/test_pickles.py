@@ -6,7 +6,7 @@ import pytest
 
 from tests.releases.catalog import RELEASES
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 #: The last release of each format that has all of the pickled classes.
 RECENT = {release.format: release for release in RELEASES if release.format >= 9}

@@ -12,16 +12,17 @@ from tests.fix_workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.releases.catalog import RELEASES
 from tests.releases.sites import TODAY
+from tests.tiers import sample
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", "undo")
 
 ROLLING = [one for one in RELEASES if one.rolling]
 
-#: Each takes a minute, so CI leaves out those between the first and the last two.
+#: Each takes a minute, so CI leaves out those between the first and the last.
 DEPLOYED = [
-    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[1:-2] else one
+    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[1:-1] else one
     for one in ROLLING
 ]
 
@@ -99,7 +100,7 @@ def test_an_upgrade_and_its_rollback_run_each_job_once(release, code_of, site, t
     assert check_invariants(site.connection) == []
 
 
-@pytest.mark.parametrize("release", RELEASES[:2], ids=str)
+@pytest.mark.parametrize("release", sample(RELEASES[:2]), ids=str)
 def test_a_new_worker_on_an_old_schema_asks_for_its_migration(release, code_of, site):
     site.manage("migrate", code=code_of(release))
 

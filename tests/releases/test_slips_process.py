@@ -8,7 +8,7 @@ import pytest
 
 from tests.fix_workers import PATIENCE
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 JOBS = """
 from datetime import timedelta

@@ -7,8 +7,9 @@ import pytest
 from django_pgjobs.states import JobStatus
 from tests.releases.catalog import RELEASES
 from tests.releases.sites import new_site
+from tests.tiers import sample
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 FORMAT_1, FORMAT_2 = RELEASES[:2]
 
@@ -57,7 +58,6 @@ def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, ne
     site.finish(ids)
 
 
-@pytest.mark.thorough
 def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):
     site.manage("migrate", code=code_of(FORMAT_2))
     site.connection.execute("ALTER TABLE queue_config ADD COLUMN owner text")
@@ -68,17 +68,22 @@ def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):
     assert site.schema() == before
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize(
     ("old", "change", "named"),
-    [
-        (FORMAT_1, "ALTER TABLE jobs_active DROP COLUMN losses", "jobs_active.losses"),
-        (FORMAT_1, "ALTER TABLE jobs_completed ADD COLUMN log text", "jobs_completed.log"),
-        (FORMAT_1, "ALTER TABLE breakers ALTER probes TYPE bigint", "breakers.probes"),
-        (FORMAT_1, "ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_held", "jobs_active_held"),
-        (FORMAT_2, "DROP TABLE job_cursors", "job_cursors.cursor"),
-        (FORMAT_2, "DROP FUNCTION end_of_job", "end_of_job()"),
-    ],
+    sample(
+        [
+            (FORMAT_1, "ALTER TABLE jobs_active DROP COLUMN losses", "jobs_active.losses"),
+            (FORMAT_1, "ALTER TABLE jobs_completed ADD COLUMN log text", "jobs_completed.log"),
+            (FORMAT_1, "ALTER TABLE breakers ALTER probes TYPE bigint", "breakers.probes"),
+            (
+                FORMAT_1,
+                "ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_held",
+                "jobs_active_held",
+            ),
+            (FORMAT_2, "DROP TABLE job_cursors", "job_cursors.cursor"),
+            (FORMAT_2, "DROP FUNCTION end_of_job", "end_of_job()"),
+        ]
+    ),
     ids=str,
 )
 def test_an_unrecognized_schema_is_named_and_left_alone(code_of, site, old, change, named):
@@ -94,7 +99,6 @@ def test_an_unrecognized_schema_is_named_and_left_alone(code_of, site, old, chan
     assert (site.schema(), site.rows()) == before
 
 
-@pytest.mark.thorough
 def test_another_app_can_be_migrated_before_ours(code_of, site):
     site.manage("migrate", "django_pgjobs", code=code_of(FORMAT_1))
 
@@ -105,7 +109,6 @@ def test_another_app_can_be_migrated_before_ours(code_of, site):
     ]
 
 
-@pytest.mark.thorough
 def test_new_objects_join_our_tables_in_a_schema_that_is_not_the_first(code_of, site):
     site.manage("migrate", "auth", code=code_of(FORMAT_1))
     site.connection.execute("CREATE SCHEMA pgjobs")
@@ -122,7 +125,6 @@ def test_new_objects_join_our_tables_in_a_schema_that_is_not_the_first(code_of, 
     ) == ["pgjobs"]
 
 
-@pytest.mark.thorough
 def test_web_processes_of_format_1_still_enqueue_after_the_migration(code_of, site):
     site.manage("migrate", code=code_of(FORMAT_1))
     site.manage("migrate")

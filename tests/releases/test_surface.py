@@ -29,7 +29,7 @@ def expect_none(facts, advice):
         pytest.fail("\n".join([advice, *sorted(facts)]), pytrace=False)
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_everything_in_the_snapshot_still_holds(today):
     expect_none(
         broken(read_snapshot(), today.available),
@@ -37,12 +37,12 @@ def test_everything_in_the_snapshot_still_holds(today):
     )
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_the_snapshot_has_all_that_is_public_today(today):
     expect_none(today.public - read_snapshot(), f"These facts are new. {REGENERATE}")
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_the_snapshot_has_all_that_the_last_release_offered(code_of, conninfo):
     """That release passed these tests, so it offered everything that the earlier ones did."""
     release = RELEASES[-1]

@@ -24,7 +24,6 @@ FOUND_BY = {
 }
 
 
-@pytest.mark.process
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_interrupted_workflows_take_the_same_path():
@@ -36,11 +35,8 @@ def test_interrupted_workflows_take_the_same_path():
     assert set(report["faults"]) >= set(FOUND_BY)
 
 
-@pytest.mark.thorough
-@pytest.mark.process
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-@pytest.mark.old_bugs
 def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     (release,) = [release for release in RELEASES if release.commit.startswith("3188fa1a")]
 
@@ -52,11 +48,8 @@ def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     assert any("must not be negative" in case for case in cases)
 
 
-@pytest.mark.thorough
-@pytest.mark.process
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-@pytest.mark.old_bugs
 @pytest.mark.parametrize("fault", FOUND_BY)
 def test_the_known_bugs_between_steps_and_other_features_are_found(tmp_path, fault):
     (release,) = [release for release in RELEASES if release.commit.startswith("90d97cfa")]

@@ -8,7 +8,7 @@ import pytest
 from django.apps import apps
 from django.db import connection
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 MODELS = sorted(
     apps.get_app_config("django_pgjobs").get_models(), key=lambda model: model.__name__

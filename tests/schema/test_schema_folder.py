@@ -10,7 +10,7 @@ import pytest
 from tests.fix_database import database
 from tools.plans import PACKAGE, read_functions
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def read_folder():

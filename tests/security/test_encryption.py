@@ -31,7 +31,7 @@ from tests.app.jobs import echo, pay
 CANARY = "DE89370400440532013000"
 OLD, NEW = new_key(), new_key()
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 @dataclass
@@ -166,7 +166,6 @@ def test_an_argument_that_is_copied_into_another_job_is_rejected():
 
 
 @pytest.mark.slow
-@pytest.mark.essential
 def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     pay.enqueue(7, iban=CANARY)
     run_jobs()
@@ -193,8 +192,7 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     assert [run.result for run in run_jobs()] == ["22 characters"]
 
 
-@pytest.mark.slow
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("count", [2_500, pytest.param(10_000, marks=pytest.mark.exhaustive)])
 def test_many_jobs_are_readable_without_the_key_they_were_written_with(tables, keys, count):
     ibans = [f"{CANARY}{number}" for number in range(count)]

@@ -37,6 +37,8 @@ from tests.store import rows
 from tests.worker.resuming import begin, lose
 from tests.worker.turns import Turns, registry_of
 
+pytestmark = pytest.mark.quick
+
 CANARY = "jane@example.com"
 
 

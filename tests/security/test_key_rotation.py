@@ -21,7 +21,7 @@ from tests import factories
 from tests.app.jobs import echo
 from tests.store import rows
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 SECRET = "jane@example.com"
 

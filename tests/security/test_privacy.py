@@ -25,9 +25,8 @@ GROUP BY job.status
 UNFINISHED = "SELECT EXISTS (SELECT FROM jobs_active WHERE job_name = 'tests.look_around')"
 
 
-@pytest.mark.process
+@pytest.mark.slow
 @pytest.mark.timeout(300)
-@pytest.mark.thorough
 def test_arguments_never_appear_outside_the_tables(tmp_path):
     environment = {
         "DJANGO_SETTINGS_MODULE": "tests.acceptance.settings",

@@ -28,6 +28,8 @@ from tests.security.roles import (
 from tests.security.steps import run_steps
 from tools.grants import TARGET, derive
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["cursor", "granted", "site"]
 
 CANARY = "DE89370400440532013000"
@@ -75,7 +77,7 @@ DENIED = {
 }
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_each_process_does_its_work_under_its_role(granted, tmp_path):
     with (
         closing(granted.connect("reader")) as reader,
@@ -112,8 +114,7 @@ UNION ALL SELECT proname FROM pg_proc WHERE pronamespace = 'public'::regnamespac
 """
 
 
-@pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_row_level_security_keeps_tenants_apart(granted):
     limit_to_tenants(granted, "producer", "worker", "maintenance", "admin")
 
@@ -141,8 +142,7 @@ def test_row_level_security_keeps_tenants_apart(granted):
         assert superuser.execute(LOOPHOLES).fetchall() == []
 
 
-@pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_a_process_that_may_not_see_all_rows_does_not_start(granted):
     limit_to_tenants(granted, "producer", "maintenance")
 

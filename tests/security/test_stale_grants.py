@@ -14,7 +14,7 @@ from tests.fix_workers import ROOT
 from tests.security.roles import Site, names_of, run_command
 from tools.recommended import RECOMMENDED
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 #: What an older script may have left out, and the object that the finding names.
 REVOKED = [

@@ -13,6 +13,8 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.sentry.check_ins import config_of, runtime_of, slug_of
 from django_pgjobs.sentry.scrubbing import scrub
 
+pytestmark = pytest.mark.quick
+
 
 def test_no_free_text_is_left():
     text = {"data": {"secret": "secret"}, "description": "secret", "message": "secret"}

@@ -11,7 +11,7 @@ from tests import factories
 from tests.fix_workers import wait_until
 
 sentry_sdk = pytest.importorskip("sentry_sdk")
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 POOLS = ("threads", "processes", "async")
 IBAN = "DE02120300000000202051"
@@ -47,7 +47,6 @@ def transactions(sent):
     ]
 
 
-@pytest.mark.essential
 def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
     # The SDK sends the producer's command line and variables.
     processes.environment["IBAN"] = IBAN
@@ -109,7 +108,6 @@ def test_local_variables_stay_off(processes, sent):
     assert '"vars"' not in json.dumps(sent("event")[0]["exception"])
 
 
-@pytest.mark.thorough
 def test_a_crash_and_an_abandoned_handler_are_reported(processes, sent):
     processes.environment["IBAN"] = IBAN
     for name in (names := ["chunk_hangs", "crash", "hang"]):
@@ -124,7 +122,6 @@ def test_a_crash_and_an_abandoned_handler_are_reported(processes, sent):
     assert IBAN not in json.dumps([event.get("exception") for event in sent("event")])
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_on", [True, False])
 def test_a_death_by_a_lost_lease_is_one_event(processes, sent, is_on):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"SENTRY": is_on})
@@ -144,8 +141,8 @@ def test_a_death_by_a_lost_lease_is_one_event(processes, sent, is_on):
     ("pool", "still_encrypts"),
     [
         pytest.param("prefork", False, marks=pytest.mark.slow),
-        pytest.param("threads", True, marks=pytest.mark.thorough),
-        pytest.param(None, True, marks=pytest.mark.thorough, id="pgjobs_worker"),
+        pytest.param("threads", True, marks=pytest.mark.exhaustive),
+        pytest.param(None, True, marks=pytest.mark.exhaustive, id="pgjobs_worker"),
     ],
 )
 def test_an_encrypted_celery_task_sends_no_arguments(processes, sent, pool, still_encrypts):

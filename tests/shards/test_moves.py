@@ -558,7 +558,7 @@ MUTANTS = {
 }
 
 
-@pytest.mark.thorough
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("guard", MUTANTS)
 def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
     name, old, new, test = MUTANTS[guard]

@@ -34,7 +34,7 @@ from tests.fix_database import database
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
 from .jobs import call_home, gather, hand_on, resume, where
 
-pytestmark = pytest.mark.usefixtures("shards")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("shards")]
 
 abroad = where.using(tenant=ABROAD)
 

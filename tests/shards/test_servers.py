@@ -25,7 +25,7 @@ from tools.postgres import PostgresServer
 
 from .conftest import ROUTERS, alias_for, make_shard
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 #: Long enough that no lease expires on a busy machine, so each job starts once.
 PATIENT = {"LEASE_DURATION": 60}
@@ -129,7 +129,6 @@ def test_one_worker_serves_all_with_fairness_and_caps_on_each(site):
         assert most_at_a_time(site, capped[alias]) == 1
 
 
-@pytest.mark.thorough
 def test_a_worker_takes_jobs_of_other_shards_only_if_it_may_steal(site):
     own, other = enqueue(quick.using(tenant=1), 3), enqueue(quick.using(tenant=11), 3)
 
@@ -140,7 +139,6 @@ def test_a_worker_takes_jobs_of_other_shards_only_if_it_may_steal(site):
     site.check_completed(own + other)
 
 
-@pytest.mark.thorough
 def test_other_shards_continue_while_a_server_is_down_and_its_jobs_wait(site, tmp_path):
     gate = tmp_path / "gate"
     caught = enqueue(gated.using(tenant=11), 4, gate=str(gate))
@@ -161,7 +159,6 @@ def test_other_shards_continue_while_a_server_is_down_and_its_jobs_wait(site, tm
     assert worker.wait() == 0
 
 
-@pytest.mark.thorough
 def test_other_shards_continue_while_a_server_hangs(site, tmp_path):
     gate = tmp_path / "gate"
     caught = enqueue(gated.using(tenant=11), 4, gate=str(gate))
@@ -191,7 +188,6 @@ def suspended(server):
         yield
 
 
-@pytest.mark.thorough
 def test_a_tenant_is_moved_under_load_and_keeps_its_order(site):
     groups = {f"account {number}": [] for number in range(5)}
     others = []

@@ -53,7 +53,8 @@ def filled(conninfo):
 
 
 @pytest.fixture(
-    scope="module", params=[pytest.param("never analyzed", marks=pytest.mark.thorough), "analyzed"]
+    scope="module",
+    params=[pytest.param("never analyzed", marks=pytest.mark.exhaustive), "analyzed"],
 )
 def planning(request, filled):
     """Return the connection with one state of the statistics, in this order."""

@@ -16,7 +16,7 @@ from . import flows
 
 __all__ = ["granted", "site"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 WAITING = """
 SELECT count(*) FROM jobs_active AS job JOIN pgjobs_steps AS step ON step.job_id = job.id
@@ -49,7 +49,6 @@ def test_workflows_run_in_every_pool(processes, connection):
     run_flows(processes, connection)
 
 
-@pytest.mark.thorough
 def test_a_cancellation_waits_for_a_step_but_a_timeout_does_not(processes):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [flows.__name__]})
     handlers = (flows.cancelled_in_thread, flows.cancelled_in_process, flows.cancelled_in_loop)
@@ -66,7 +65,6 @@ def test_a_cancellation_waits_for_a_step_but_a_timeout_does_not(processes):
     assert "abandoned" not in worker.output()
 
 
-@pytest.mark.thorough
 def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):
     limit_to_tenants(granted, "producer", "worker", "maintenance", "reader")
     with (

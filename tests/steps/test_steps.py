@@ -21,7 +21,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, eager_jobs, run_jobs
 from tests.app.jobs import Broken, echo, fail
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def create(name: str) -> int:

@@ -18,6 +18,8 @@ from tests.factories import WORKER
 from tests.fix_database import FIRST_EPOCHS
 from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant
 
+pytestmark = pytest.mark.quick
+
 MINUTE = timedelta(minutes=1)
 
 STATEMENTS = [claim_jobs, claim_jobs_of_tenant]

@@ -27,6 +27,8 @@ from tests.fix_database import wait_until_blocked
 from tests.store.access import database_with_first_epochs
 from tests.store.calls import new_job
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["database_with_first_epochs"]
 
 MINUTE = timedelta(minutes=1)

@@ -12,7 +12,7 @@ from tests.factories import WORKER, running_job
 from tests.store import rows
 from tests.store.rows import HOUR
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 STEP = steps.Step("a", "receive", 1)
 

@@ -31,6 +31,8 @@ from tests.store.calls import (
     resolve,
 )
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["database_access"]
 
 MINUTE = timedelta(minutes=1)

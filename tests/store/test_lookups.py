@@ -129,7 +129,7 @@ def test_jobs_that_the_hints_miss_are_found(old, connection):
     assert [one for (one,) in connection.execute(READ, [ids * 2])] == ids
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_a_search_without_hints_has_no_gaps(connection, connect):
     midnight = NOON.replace(hour=0, minute=0, second=0, microsecond=0)
     ids = [factories.completed_job(completed_at=midnight - timedelta(age)).id for age in range(70)]

@@ -16,6 +16,8 @@ from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import echo
 
+pytestmark = pytest.mark.quick
+
 
 def enqueue(connection, arguments="'tests.echo', '{\"value\": 7}'"):
     return connection.execute(f"SELECT pgjobs_enqueue({arguments})").fetchone()[0]

@@ -15,7 +15,7 @@ from django_pgjobs.testing import assert_enqueued, assert_not_enqueued, enqueued
 from tests import factories
 from tests.app.jobs import add, collect, echo, noop, send
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def message(*args, check=assert_enqueued, **kwargs):

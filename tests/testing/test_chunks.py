@@ -11,7 +11,7 @@ from django_pgjobs import Cancel, ChunkedJob, Limit, Retry, Snooze, signals
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, JobTimeout
 from django_pgjobs.testing import advance, run_jobs
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 @dataclass

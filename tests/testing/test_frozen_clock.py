@@ -50,9 +50,9 @@ def with_freezegun(instant):
         pytest.param((with_time_machine, PAST), id="time-machine, past"),
         pytest.param((with_freezegun, FUTURE), id="freezegun, future"),
         pytest.param(
-            (with_time_machine, FUTURE), id="time-machine, future", marks=pytest.mark.thorough
+            (with_time_machine, FUTURE), id="time-machine, future", marks=pytest.mark.exhaustive
         ),
-        pytest.param((with_freezegun, PAST), id="freezegun, past", marks=pytest.mark.thorough),
+        pytest.param((with_freezegun, PAST), id="freezegun, past", marks=pytest.mark.exhaustive),
     ]
 )
 def shift(request):

@@ -11,7 +11,7 @@ import pytest
 from tests.fix_database import url_of
 from tests.fix_workers import PATIENCE, ROOT
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 START = """
 import io, logging, os, select, signal, socket, sys, threading
@@ -109,7 +109,6 @@ with transaction.atomic():
 """
 
 
-@pytest.mark.essential
 def test_a_fork_is_isolated_from_its_parent(connection):
     cases = [SIGNALS, EARLY_SIGNAL, SHUTDOWN_SIGNALS, LOCKED_STREAM, TRANSACTION]
     program = f"{START}for case in {cases}: assert not exit_code_of(lambda: exec(case, globals()))"
@@ -127,7 +126,6 @@ def test_a_fork_is_isolated_from_its_parent(connection):
     )
 
 
-@pytest.mark.thorough
 def test_a_fork_has_its_own_connection_pool(processes):
     program = processes.start("shell", "-c", f"exec({START + POOL!r}, {{}})")
 

@@ -63,10 +63,9 @@ def test_a_hook_must_be_a_plain_function_without_arguments(hook):
         on_process_start(hook)
 
 
-@pytest.mark.process
 @pytest.mark.slow
 # The third call is that of the first child.
-@pytest.mark.parametrize("failing", ["1", pytest.param("1 3", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("failing", ["1", pytest.param("1 3", marks=pytest.mark.exhaustive)])
 def test_workers_and_children_run_jobs_only_after_their_hooks(processes, failing):
     add_hook(processes, failing_calls=failing, PROCESS_MAX_JOBS=2)
     names = ("in_thread", "in_process", "manage.shell", "in_process")

@@ -93,7 +93,7 @@ class TestSignals:
             ("exit 143", "released"),
             ("exit 255", "released"),
             ("exit 1", "failed"),
-            pytest.param("kill -9 $$", "failed", marks=pytest.mark.thorough),
+            pytest.param("kill -9 $$", "failed", marks=pytest.mark.exhaustive),
         ],
     )
     def test_the_exit_code_decides_during_a_drain(self, declare, run, script, outcome):

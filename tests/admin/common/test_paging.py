@@ -14,7 +14,7 @@ from tests import factories
 from tests.admin.conftest import url
 from tests.admin.navigation import next_of
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = [pytest.mark.slow, pytest.mark.django_db]
 
 ROWS = 5_000
 NEXT_ID = "nextval('jobs_id')"

@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry, Breaker, CompletedJob, Q
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 #: Model, action and permission; a factory for a row, and a query that finds the result.
 ACTIONS = [

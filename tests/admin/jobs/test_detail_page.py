@@ -289,7 +289,7 @@ def fill(text):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
-    [*HOSTILE[:3], *(pytest.param(text, marks=pytest.mark.thorough) for text in HOSTILE[3:])],
+    [*HOSTILE[:3], *(pytest.param(text, marks=pytest.mark.exhaustive) for text in HOSTILE[3:])],
 )
 def test_text_of_rows_is_never_markup(operator, text):
     harmless = "x" * len(text)

@@ -117,7 +117,7 @@ def links(response):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("status", ["dead", pytest.param("failed", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("status", ["dead", pytest.param("failed", marks=pytest.mark.exhaustive)])
 def test_every_spelling_finds_the_job_and_no_other(operator, status):
     add_job(status)
     searches = [*BY_ID, *BY_COLUMN, *BY_PAYLOAD]
@@ -127,7 +127,7 @@ def test_every_spelling_finds_the_job_and_no_other(operator, status):
     assert {text: ids(search(operator, text)) for text in searches} == expected
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_without_the_payload_permission_only_public_columns_are_searched(viewer):
     add_job()
     public = [text for text in BY_ID + BY_COLUMN if text != "1 317"]
@@ -216,7 +216,7 @@ def test_the_list_of_attempts_takes_the_same_ids(operator):
         assert ids(operator.get(ATTEMPTS, {"q": text})) == [1317]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_any_text_gives_jobs_or_an_explanation(operator):
     add_job()
     parts = [*BY_ID, *BY_COLUMN, *BY_PAYLOAD, *"\"'\\%_[]{}()=:,*?$\n\x1b😀", "9" * 30, "1e400"]

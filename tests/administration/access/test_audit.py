@@ -35,6 +35,8 @@ from tests.administration.actions import (
 from tests.app.jobs import noop
 from tests.store.rows import FUTURE
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def anna(db):

@@ -112,7 +112,6 @@ class _Broken:
 
 @pytest.mark.slow
 @pytest.mark.django_db
-@pytest.mark.essential
 def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
     for _ in range(8):
         factories.dead_job()
@@ -131,7 +130,6 @@ def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
 
 @pytest.mark.slow
 @pytest.mark.django_db
-@pytest.mark.essential
 def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
     for _ in range(8):
         factories.dead_job(max_attempts=1)

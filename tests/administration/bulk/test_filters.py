@@ -22,7 +22,7 @@ from tests import factories
 from tests.producer.notifications import add_worker
 from tests.store.calls import claim_jobs, end
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 HOUR = timedelta(hours=1)
 

@@ -24,7 +24,7 @@ from tests import factories
 from tests.administration.schedule_code import JOB, code, report
 from tests.maintenance.schedules import DEFAULTS
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 HOUR = timedelta(hours=1)
 

@@ -18,7 +18,7 @@ from django_pgjobs.outbox import publish
 from tests import factories
 from tests.app.jobs import echo, noop, pay
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def row_of(job):

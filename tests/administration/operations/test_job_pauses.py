@@ -23,7 +23,7 @@ from tests.app.jobs import echo, noop
 from tests.store.calls import claim_jobs
 from tests.worker.turns import Turns, registry_of
 
-pytestmark = pytest.mark.usefixtures("db")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("db")]
 
 
 def gates():
@@ -175,8 +175,7 @@ def test_it_needs_the_permission_to_pause_queues(operation):
         operation(noop, user=User.objects.create_user("anna"))
 
 
-@pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_workers_get_past_a_paused_backlog_and_are_woken_for_it(processes):
     for job in (quick, in_chunks):
         operations.pause_job(job)

@@ -29,7 +29,7 @@ from tests.acceptance.jobs import quick
 from tests.app.jobs import add, collect, echo, noop, pay, snooze
 from tests.store import rows
 
-pytestmark = pytest.mark.usefixtures("db")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("db")]
 
 
 def row(job):
@@ -157,7 +157,6 @@ def test_tags_and_the_order_of_keys_survive(declare):
 
 
 @pytest.mark.slow
-@pytest.mark.essential
 def test_groups_batches_and_dependencies_still_hold(tables):
     head, tail = (echo.using(group="g").enqueue(n) for n in (1, 2))
     child = echo.using(after=tail, priority=9).enqueue(3)
@@ -428,8 +427,7 @@ def test_the_command_fails_unless_it_can_move(flags):
         command(noop.enqueue().id, *flags.split())
 
 
-@pytest.mark.process
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_a_sleeping_worker_of_the_new_queue_is_woken(processes):
     job = quick.using(queue="defualt").enqueue()
     processes.worker("--queues", "default", durations={"POLL_INTERVAL": 600})

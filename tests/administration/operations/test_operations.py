@@ -17,7 +17,7 @@ from django_pgjobs.models.internal import MutedError
 from tests import factories
 from tests.store import calls, rows
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 #: Each returns whether it changed something.
 ACTIONS = {

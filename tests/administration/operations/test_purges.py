@@ -9,7 +9,7 @@ from tests import factories
 from tests.store import rows
 from tests.store.rows import OTHER, select
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def test_the_attempts_and_dependencies_of_a_job_are_deleted_with_it():

@@ -26,6 +26,8 @@ from tests.store.rows import select
 from tests.worker.dependents import die, fate, held, ids
 from tests.worker.turns import Turns, worker
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["worker"]
 
 HOUR = timedelta(hours=1)

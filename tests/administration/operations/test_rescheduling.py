@@ -15,6 +15,8 @@ from tests import factories
 from tests.app.jobs import noop
 from tests.store.rows import PAST
 
+pytestmark = pytest.mark.quick
+
 HOUR = timedelta(hours=1)
 
 

@@ -29,7 +29,7 @@ from tests import factories
 from tests.app.jobs import add, send
 from tests.store.rows import PAST
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 HOUR = timedelta(hours=1)
 ACTS = {

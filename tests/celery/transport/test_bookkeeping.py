@@ -20,15 +20,15 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.poolers import read_backend
 from tests.celery.transport.workers import configure, events
 from tests.fix_workers import PATIENCE, wait_until
+from tests.tiers import sample
 
 from . import tasks, untidy
 
 __all__ = ["events"]
 
 
-@pytest.mark.process
 @pytest.mark.slow
-@pytest.mark.parametrize("pool", ["prefork", "threads"])
+@pytest.mark.parametrize("pool", sample(["prefork", "threads"]))
 def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events, pool):
     configure(processes, accept_content=["json"], worker_concurrency=1)
     options = ["--pool", pool, "--without-mingle", "--without-gossip"]
@@ -50,7 +50,6 @@ def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events
     assert not CompletedJob.objects.filter(job_name="shop.keep").exists()
 
 
-@pytest.mark.process
 @pytest.mark.slow
 def test_a_chain_continues_in_pgjobs_worker_too(processes, events):
     configure(processes, imports=[untidy.__name__], worker_concurrency=1)

@@ -19,14 +19,14 @@ from django_pgjobs.models import CompletedJob, JobAttempt, JobWorker
 from tests.app.jobs import noop
 from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
 from tests.fix_workers import state_of, wait_until
+from tests.tiers import sample
 
 from . import tasks
 
 __all__ = ["events", "start"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
-thorough = pytest.mark.thorough
 
 OTHER_POOLS = ("threads", "solo", "gevent", "eventlet")
 
@@ -35,10 +35,9 @@ def serves(queue):
     return any(queue in worker.queues for worker in JobWorker.objects.all())
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "pool",
-    ["prefork", *(pytest.param(one, marks=thorough) for one in OTHER_POOLS)],
+    ["prefork", *(pytest.param(one, marks=pytest.mark.exhaustive) for one in OTHER_POOLS)],
 )
 def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     worker = start("--pool", pool, "--concurrency=2", POLL_INTERVAL=3600)
@@ -100,8 +99,7 @@ def test_operators_overrule_what_a_message_says(app, processes, start, events):
     assert (len(events("add")), len(events("flaky"))) == (2, 2)
 
 
-@thorough
-@pytest.mark.parametrize("pool", ["prefork", "gevent", "eventlet"])
+@pytest.mark.parametrize("pool", sample(["prefork", "gevent", "eventlet"]))
 def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events, pool):
     start("--pool", pool, TIMEOUT_GRACE=0.1)
 
@@ -123,7 +121,6 @@ def test_running_tasks_are_stopped_and_reported_once(app, processes, start, even
     assert len(events("errback")) == 4
 
 
-@thorough
 def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path):
     configure(processes, worker_lost_wait=0.1)
     hopeless = tasks.crash_late.delay(always=True)
@@ -147,7 +144,6 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path)
     assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
 
 
-@thorough
 def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events, tmp_path):
     worker = start("--pool=threads", "--concurrency=2", LEASE_DURATION=3)
     running, _ = hang(events)
@@ -165,7 +161,6 @@ def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events
     assert (len(events("hang")), len(events("gated"))) == (1, 2)
 
 
-@thorough
 @pytest.mark.parametrize(("strategy", "order"), [("priority", "uuccaa"), ("sorted", "uuaacc")])
 def test_queues_are_served_by_priority_and_then_in_order(processes, start, strategy, order):
     options = {"queue_order_strategy": strategy, "visibility_timeout": 60}
@@ -183,7 +178,6 @@ def test_queues_are_served_by_priority_and_then_in_order(processes, start, strat
     assert "visibility_timeout" in log
 
 
-@thorough
 def test_a_warm_shutdown_records_every_task_that_a_child_has(start, events, tmp_path):
     worker = start("--concurrency=2")
     wait_until(lambda: events("worker_process_init")[1:], "both children are ready")
@@ -207,7 +201,6 @@ def test_a_warm_shutdown_records_every_task_that_a_child_has(start, events, tmp_
     assert job_of(waiting).attempt == 0
 
 
-@thorough
 def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
     configure(processes, worker_direct=True)
     start("--pool=solo", "--hostname=one@here", "--queues=celery")
@@ -231,7 +224,6 @@ def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
     wait_until(lambda: not serves("celery"), "the queue is no longer served")
 
 
-@thorough
 def test_the_log_names_the_queues_and_no_encrypted_argument(settings, processes, start):
     keys = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
     settings.PGJOBS = {**settings.PGJOBS, **keys}
@@ -243,7 +235,6 @@ def test_the_log_names_the_queues_and_no_encrypted_argument(settings, processes,
     assert "serving queue: queue=mail" in worker.output()
 
 
-@thorough
 def test_encrypted_messages_run_and_refused_ones_fail(settings, processes, start):
     keys = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
     settings.PGJOBS = {**settings.PGJOBS, **keys}

@@ -19,12 +19,13 @@ from tests.celery.transport.workers import configure, ended, error_of, events, h
 from tests.fix_database import url_of
 from tests.fix_workers import wait_until
 from tests.shards import conftest as sharding
+from tests.tiers import sample
 
 from . import tasks
 
 __all__ = ["events", "start"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 addresses, shards = sharding.addresses, sharding.shards
 
@@ -55,13 +56,15 @@ def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
 
 @pytest.mark.parametrize(
     ("pool", "place"),
-    [
-        ("prefork", None),
-        ("gevent", "hub"),
-        ("gevent", "greenlet"),
-        ("eventlet", "hub"),
-        pytest.param("eventlet", "greenlet", marks=pytest.mark.exhaustive),
-    ],
+    sample(
+        [
+            ("prefork", None),
+            ("gevent", "hub"),
+            ("gevent", "greenlet"),
+            ("eventlet", "hub"),
+            pytest.param("eventlet", "greenlet", marks=pytest.mark.exhaustive),
+        ]
+    ),
 )
 def test_a_cold_shutdown_requeues_only_tasks_with_acks_late(
     processes, start, events, tmp_path, *, pool, place

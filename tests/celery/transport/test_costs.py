@@ -16,7 +16,7 @@ from . import tasks
 
 __all__ = ["events"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.usefixtures("events")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("events")]
 
 
 @pytest.fixture
@@ -42,7 +42,6 @@ def test_the_leader_holds_five_and_each_child_one(processes, role):
     wait_until(lambda: processes.value(PURPOSES, role) == expected, "it holds no others")
 
 
-@pytest.mark.thorough
 def test_the_estimate_includes_the_bus_and_the_childrens_own(processes, role):
     processes.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 10")
 

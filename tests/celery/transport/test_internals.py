@@ -74,7 +74,7 @@ assert any(step.alias == "Leases" for step in app.WorkController(pool="solo").co
 """
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_the_consumer_is_imported_only_when_a_sender_becomes_a_worker():
     environment = {**os.environ, "DJANGO_SETTINGS_MODULE": f"{__package__}.settings"}
 

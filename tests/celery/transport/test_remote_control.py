@@ -17,7 +17,7 @@ from tests.fix_workers import PATIENCE, wait_until
 
 from . import tasks
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.usefixtures("quiet_bus")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("quiet_bus")]
 
 
 @pytest.fixture
@@ -95,7 +95,6 @@ def test_a_worker_obeys_commands_and_sends_events(app, start, noted, settings):
     assert worker.wait() == 0
 
 
-@pytest.mark.thorough
 def test_two_workers_mingle_gossip_and_both_run_a_broadcast(app, start, noted):
     start("a@shop", "solo")
     ask(app, "revoke", task_id="order-1")
@@ -123,7 +122,6 @@ def test_two_workers_mingle_gossip_and_both_run_a_broadcast(app, start, noted):
     assert sorted(ask(app, "ping", 3)) == ["a@shop", "b@shop", "celery@jobs"]
 
 
-@pytest.mark.thorough
 def test_commands_and_events_pass_a_pooler(app, start, processes, pooler):
     with pooler(3) as running, monitoring(app) as event:
         processes.database_url = running.url(processes.connection.info.dbname)
@@ -137,7 +135,6 @@ def test_commands_and_events_pass_a_pooler(app, start, processes, pooler):
         worker.kill()
 
 
-@pytest.mark.thorough
 def test_listening_for_commands_does_not_block_the_eventlet_pool(app, start):
     worker = start("a@shop", "eventlet")
 

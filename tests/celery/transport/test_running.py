@@ -25,7 +25,7 @@ from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued,
 
 from . import tasks
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 def run_for(minutes):

@@ -31,6 +31,8 @@ from tests.fix_workers import PATIENCE, ROOT
 
 from . import tasks
 
+pytestmark = pytest.mark.quick
+
 
 def names():
     return list(ActiveJob.objects.order_by("id").values_list("job_name", flat=True))
@@ -230,7 +232,7 @@ class TestInsideTestCase:
             assert (tasks.add.s(1, 2) | tasks.add.s(3)).delay().get() == 6
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_a_project_without_celery_imports_none_of_it():
     program = """
 import sys, django

@@ -17,7 +17,7 @@ from . import tasks
 
 __all__ = ["events"]
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):
@@ -61,7 +61,6 @@ def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):
     assert JobAttempt.objects.get(job_name="shop.hard").outcome == "timeout"
 
 
-@pytest.mark.thorough
 def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes, events):
     result = tasks.hang.delay()
     worker = processes.worker("--queues=celery", durations={"SHUTDOWN_TIMEOUT": 0.1})
@@ -75,7 +74,6 @@ def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes,
     assert isinstance(result.result, WorkerLostError)
 
 
-@pytest.mark.thorough
 def test_a_crash_fails_a_task_unless_it_has_acks_late(processes, events):
     processes.worker("--queues=celery")
 
@@ -85,7 +83,6 @@ def test_a_crash_fails_a_task_unless_it_has_acks_late(processes, events):
     assert len(events("crash")) == 1
 
 
-@pytest.mark.thorough
 def test_only_terminate_stops_a_running_task(app, processes, events):
     processes.worker("--queues=celery")
     result = tasks.hang.delay()
@@ -103,7 +100,6 @@ def test_only_terminate_stops_a_running_task(app, processes, events):
     assert tasks.add.delay(1, 2).get(PATIENCE) == 3
 
 
-@pytest.mark.thorough
 def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, events):
     # The worker's own sessions have other names.
     processes.environment["PGAPPNAME"] = "shop"
@@ -119,7 +115,6 @@ def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, 
     assert tasks.add.delay(2, 2).get(PATIENCE) == 4
 
 
-@pytest.mark.thorough
 def test_worker_max_tasks_per_child_replaces_the_child(processes, events):
     configure(processes, worker_concurrency=1, worker_max_tasks_per_child=1)
     processes.worker("--queues=celery")
@@ -129,7 +124,6 @@ def test_worker_max_tasks_per_child_replaces_the_child(processes, events):
     assert len({pid for pid, _ in events("add")}) == 2
 
 
-@pytest.mark.thorough
 def test_in_threads_a_task_does_not_run_again_after_a_shutdown_either(processes, events):
     configure(processes, worker_pool="threads")
     tasks.hang.delay()
@@ -142,7 +136,6 @@ def test_in_threads_a_task_does_not_run_again_after_a_shutdown_either(processes,
     assert CompletedJob.objects.get().status == "dead"
 
 
-@pytest.mark.thorough
 def test_celery_beat_and_celery_call_send_tasks(processes, events, tmp_path):
     schedule = {"sum": {"task": "shop.total", "schedule": 0.2, "args": [[1]]}}
     configure(processes, beat_schedule=schedule, beat_schedule_filename=str(tmp_path / "beat"))

@@ -21,6 +21,8 @@ from django_pgjobs.exceptions import UndecodablePayload
 from tests import factories
 from tests.store.rows import select
 
+pytestmark = pytest.mark.quick
+
 KEY = new_key()
 
 

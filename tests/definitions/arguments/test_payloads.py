@@ -38,6 +38,8 @@ from django_pgjobs.definitions.arguments.typed_text import text_of
 from django_pgjobs.exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from django_pgjobs.models import ActiveJob
 
+pytestmark = pytest.mark.quick
+
 KIB_64 = 64 * 1024
 BERLIN = ZoneInfo("Europe/Berlin")
 # LMT has seconds; Lord Howe repeats half an hour; Dublin's winter time is its negative DST.

@@ -33,7 +33,7 @@ from tests.admin.conftest import change_schedule, url
 if TYPE_CHECKING:
     from http import HTTPStatus as Unimported
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 class Size(Enum):

@@ -26,6 +26,8 @@ from django_pgjobs.definitions.arguments.typed_text import (
 from django_pgjobs.parsing import ParseError
 from tests.app import jobs
 
+pytestmark = pytest.mark.quick
+
 VALUES = [
     "88412",
     "",

@@ -21,6 +21,8 @@ from django_pgjobs.exceptions import PayloadTooLarge
 from tests import factories
 from tests.store import rows
 
+pytestmark = pytest.mark.quick
+
 FOR_HANDLERS = {
     *("id", "uid", "name", "queue", "priority", "tenant_id", "worker_id", "database"),
     *("attempt", "max_attempts", "claims", "arguments", "payload_version", "meta"),

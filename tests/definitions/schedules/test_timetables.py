@@ -11,6 +11,8 @@ from django_pgjobs.definitions.schedules.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 from tests.definitions.slots import next_slot
 
+pytestmark = pytest.mark.quick
+
 
 def due(expression, zone, start, count):
     """Return the next slots after a UTC time, on the clock of the zone with its offset."""

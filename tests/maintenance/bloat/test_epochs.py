@@ -10,6 +10,8 @@ from django_pgjobs.store.maintenance.epochs import list_writers
 from tests import factories
 from tests.maintenance.held_vacuum import ENQUEUE, claims, forgotten, keeper, live, running
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["forgotten"]
 
 

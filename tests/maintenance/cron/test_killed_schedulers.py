@@ -44,8 +44,6 @@ def simulate(conninfo, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.process
-@pytest.mark.thorough
 def test_three_schedulers_fire_a_thousand_ticks_once_each(connection, conninfo, clock):
     names = {1: "* * * * *", 7: "*/7 * * * *", 60: "0 * * * *"}
     schedules = {

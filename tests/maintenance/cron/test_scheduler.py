@@ -18,6 +18,8 @@ from tests.maintenance.schedules import DEFAULTS, HOUR, MIDNIGHT, MINUTE, SECOND
 from tests.producer.notifications import add_worker, notified
 from tests.store.calls import claim_jobs, complete, new_job
 
+pytestmark = pytest.mark.quick
+
 
 def known():
     pass

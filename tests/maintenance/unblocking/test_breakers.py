@@ -29,6 +29,8 @@ from tests.store import rows
 from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant, complete, end
 from tests.worker.turns import Turns, registry_of
 
+pytestmark = pytest.mark.quick
+
 MINUTE = timedelta(minutes=1)
 
 

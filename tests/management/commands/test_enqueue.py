@@ -13,7 +13,7 @@ from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import run_jobs
 from tests.admin.rows import worker
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
 
 
 @pytest.fixture(autouse=True)

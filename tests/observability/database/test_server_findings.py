@@ -16,7 +16,7 @@ from tests.producer.database_errors import fill
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import find_binaries, give_to_server, run_as_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.thorough]
+pytestmark = pytest.mark.slow
 
 SETTINGS = {
     "fsync": False,

@@ -43,7 +43,7 @@ def server(tables):
         wrapper.close()
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "words"), [("standby", "standby, so"), ("read_only", "is read-only")]
 )

@@ -19,6 +19,8 @@ from django_pgjobs.states import JobStatus
 from tests import factories
 from tests.observability.backlogs import add_leader, add_worker
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def running(connection):

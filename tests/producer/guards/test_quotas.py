@@ -19,6 +19,8 @@ from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT
 from tests.store.rows import insert
 
+pytestmark = pytest.mark.quick
+
 MINUTE = timedelta(minutes=1)
 
 

@@ -23,6 +23,8 @@ from tests import factories
 from tests.app import jobs
 from tests.night import Night
 
+pytestmark = pytest.mark.quick
+
 HOUR = timedelta(hours=1)
 
 

@@ -16,7 +16,7 @@ from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 from tests.producer.races import from_outside
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
 
 
 @pytest.fixture(autouse=True)

@@ -21,6 +21,8 @@ from tests.fix_database import TIMEOUT
 from tests.store.calls import claim_jobs
 from tests.store.rows import FUTURE, PAST, select
 
+pytestmark = pytest.mark.quick
+
 #: The real clock keeps running between the steps of a test, so seconds would be too fine.
 MINUTE = timedelta(minutes=1)
 

@@ -19,7 +19,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
 
-pytestmark = pytest.mark.usefixtures("tables")
+pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("tables")]
 
 KEYS = {
     "debounce": ({"unique_by": "pk", "debounce": 5}, {}),

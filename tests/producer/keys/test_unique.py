@@ -25,6 +25,8 @@ from tests.fix_database import TIMEOUT, wait_until_blocked
 from tests.store.calls import claim_jobs, complete
 from tests.store.rows import OTHER, add_key
 
+pytestmark = pytest.mark.quick
+
 HOUR = timedelta(hours=1)
 
 

@@ -8,6 +8,8 @@ import pytest
 from django_pgjobs.store.connections.sessions import connect
 from django_pgjobs.store.connections.stateless import execute_together
 
+pytestmark = pytest.mark.quick
+
 NEXT = ("SELECT nextval('counted')", {})
 ECHO = "SELECT %(value)s::bigint"
 

@@ -66,7 +66,6 @@ def test_transaction_mode_is_detected_whichever_session_comes_next(behind, size,
 
 
 @pytest.mark.usefixtures("session_pooling")
-@pytest.mark.essential
 def test_session_mode_keeps_state_until_the_pooler_restarts_in_transaction_mode(behind):
     with behind(2, pool_mode="session"):
         assert keeps_state()
@@ -75,7 +74,6 @@ def test_session_mode_keeps_state_until_the_pooler_restarts_in_transaction_mode(
 
 
 @pytest.mark.usefixtures("session_pooling")
-@pytest.mark.essential
 def test_a_pooler_with_no_room_for_the_test_gets_no_state(behind):
     with behind(max_client_conn=1):
         assert not keeps_state()
@@ -131,7 +129,6 @@ def test_no_index_is_rebuilt_through_a_pooler(behind, connection):
         assert session_state(client()) == {}
 
 
-@pytest.mark.essential
 def test_session_mode_gets_no_state_without_the_setting(behind):
     with behind(2, pool_mode="session"):
         assert not keeps_state()

@@ -21,6 +21,8 @@ from django_pgjobs.store.connections.sessions import Session, SessionOptions, ne
 from django_pgjobs.store.connections.stateless import execute_together
 from django_pgjobs.store.roles import read_tenant_setting, set_tenant_setting
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture(params=[True, False], ids=["direct", "pooled"])
 def session(request, tables):

@@ -12,6 +12,8 @@ from django_pgjobs.worker.claim import queue_order
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer, configure, fill, finish
 
+pytestmark = pytest.mark.quick
+
 
 def running_of(connection, tenant: int) -> int:
     query = "SELECT count(*) FROM jobs_active WHERE tenant_id = %s AND status = 'running'"
@@ -150,7 +152,7 @@ def test_a_cap_taken_away_takes_effect_at_the_next_claim(connection):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 6))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(1, 6))]
 )
 def test_four_claimers_never_exceed_random_caps(connect, seed):
     """Checked for every instant, from the recorded start and end of every attempt."""

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pytest
+
 from django_pgjobs.models import ActiveJob
 from tests import factories
 from tests.app.jobs import noop
 from tests.store.calls import claim_jobs, complete
 from tests.worker.stepped import new_worker
+
+pytestmark = pytest.mark.quick
 
 __all__ = ["new_worker"]
 

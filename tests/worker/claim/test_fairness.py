@@ -42,7 +42,7 @@ def test_a_thousand_tenants_with_unequal_backlogs_get_equal_shares(connection):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.thorough), 7, 100])
+@pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.exhaustive), 7, 100])
 def test_shares_follow_the_weights(connection, limit):
     weights = {1: 1, 2: 5, 3: 20}
     for tenant, weight in weights.items():
@@ -74,9 +74,9 @@ def test_each_step_of_priority_boost_doubles_the_share(connection):
 @pytest.mark.parametrize(
     ("limit", "half", "jobs"),
     [
-        pytest.param(1, 32, 1000, marks=pytest.mark.thorough),
+        pytest.param(1, 32, 1000, marks=pytest.mark.exhaustive),
         (8, 32, 4000),
-        pytest.param(100, 100, 4000, marks=pytest.mark.thorough),
+        pytest.param(100, 100, 4000, marks=pytest.mark.exhaustive),
     ],
 )
 def test_shares_follow_the_weights_of_tenants_that_no_claim_sees_together(

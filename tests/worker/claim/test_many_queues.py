@@ -52,7 +52,7 @@ def test_maintenance_wakes_the_worker_of_the_last_queue(connection):
     assert [one.payload for one in connection.notifies(timeout=10, stop_after=1)] == [LAST]
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 def test_health_metrics_and_the_admin_show_every_queue(admin_client):
     pending = [labels for name, labels, _ in read_samples() if name == "pgjobs_queue_pending_jobs"]
 

@@ -13,7 +13,7 @@ from tests.acceptance.jobs import gated, quick
 from tests.worker.turns import Turns, registry_of
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_a_killed_worker_had_claimed_only_the_jobs_that_it_started(processes, tmp_path):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"PREFETCH": False})
     once = gated.using(max_attempts=1).prepare(gate=str(tmp_path / "gate"))

@@ -13,6 +13,8 @@ from django_pgjobs.worker.options import parse_queues
 from tests import factories
 from tests.worker.claims import claimer
 
+pytestmark = pytest.mark.quick
+
 
 def serve(order: QueueOrder, turns: int, jobs: int = 1, empty: frozenset[str] = frozenset()):
     """Return how many jobs each queue got, when all but ``empty`` have work."""

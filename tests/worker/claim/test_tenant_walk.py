@@ -9,6 +9,8 @@ import pytest
 from django_pgjobs.store.claim import Claim
 from django_pgjobs.worker.claim.tenant_walk import TenantWalk
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def walk():

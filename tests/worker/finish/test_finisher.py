@@ -25,6 +25,8 @@ from tests.store.calls import complete
 from tests.store.rows import blocked_job, pending_ids, select
 from tests.worker.finishing import claim, ending_of, new_finisher, split, write
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def lost():

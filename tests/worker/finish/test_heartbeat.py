@@ -30,6 +30,8 @@ from tests.factories import WORKER
 from tests.store.calls import claim_jobs, complete
 from tests.store.rows import select
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def in_flight():

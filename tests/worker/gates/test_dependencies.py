@@ -22,6 +22,8 @@ from tests.app.jobs import noop
 from tests.worker.dependents import die, fate, held, ids
 from tests.worker.turns import Turns, registry_of, worker
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["worker"]
 
 HOUR = timedelta(hours=1)

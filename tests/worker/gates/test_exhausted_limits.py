@@ -31,6 +31,7 @@ from django_pgjobs.worker.claim.chores import ExhaustionWatch
 from tests import factories
 from tests.fix_workers import wait_until
 from tests.observability.backlogs import health_of
+from tests.tiers import sample
 from tests.worker.finishing import split
 from tests.worker.turns import Turns, registry_of
 
@@ -322,8 +323,8 @@ class TestWorkers:
 
         wait_until(lambda: watch.check_if_due(connection) or attempt.is_withdrawn, "it is noticed")
 
-    @pytest.mark.process
-    @pytest.mark.parametrize("pool", ["threads", "async", "processes"])
+    @pytest.mark.slow
+    @pytest.mark.parametrize("pool", sample(["threads", "async", "processes"]))
     def test_a_prefetched_job_does_not_start(self, processes, tmp_path, pool):
         modules = {"JOB_MODULES": ["tests.acceptance.exhausted_jobs"]}
         processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(modules)

@@ -22,6 +22,8 @@ from tests.store import calls
 from tests.store.calls import new_job
 from tests.worker.turns import worker
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["worker"]
 
 HOUR = timedelta(hours=1)

@@ -16,6 +16,8 @@ from tests import factories
 from tests.store import calls
 from tests.worker.turns import Turns, registry_of
 
+pytestmark = pytest.mark.quick
+
 ONE = {"limits": [Limit("one", at_a_time=1)]}
 PAST = timedelta(seconds=1)
 

@@ -27,6 +27,8 @@ from tests.worker.hostile import HOSTILE, NoText, hostile_log
 from tests.worker.running import success_of
 from tests.worker.watches import settled
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["make_loop"]
 
 

@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs import get_job
 from tests.fix_workers import wait_until
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from tests.fix_workers import run_without_threads, wait_until
 from tests.ledger import read_ledger
 from tests.worker.process_pool import attempt_of, make_pool
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow
 
 PATIENCE = 60
 

@@ -29,6 +29,8 @@ from tests.store import rows
 from tests.worker.claims import claimer
 from tests.worker.running import run_attempt
 
+pytestmark = pytest.mark.quick
+
 DEFERRED_TRIGGER = """
     CREATE TEMPORARY TABLE orders ();
     CREATE FUNCTION pg_temp.note_settings() RETURNS trigger LANGUAGE plpgsql AS $$

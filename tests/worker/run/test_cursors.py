@@ -23,6 +23,8 @@ from tests.fix_database import wait_until_blocked
 from tests.worker.resuming import begin, lose
 from tests.worker.turns import worker
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["worker"]
 
 

@@ -27,6 +27,8 @@ from tests.worker.attempts import attempt_of, raises
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 from tests.worker.running import run_attempt, success_of
 
+pytestmark = pytest.mark.quick
+
 #: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
 

@@ -123,8 +123,6 @@ def test_a_job_that_keeps_its_partial_work_keeps_its_calls(declare, worker, gate
     assert (ended.status, ran) == ("completed", ["kept"])
 
 
-@pytest.mark.process
-@pytest.mark.thorough
 @pytest.mark.parametrize("is_shared", [True, False])
 def test_calls_in_processes_are_cancelled_or_killed(declare, worker, gate, tmp_path, is_shared):
     os.mkfifo(pipe := tmp_path / "pipe")

@@ -23,6 +23,8 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.handler_call import async_chain, sync_chain
 
+pytestmark = pytest.mark.quick
+
 MODULE = "tests_middleware_of_this_test"
 
 

@@ -49,7 +49,7 @@ print("collecting" if gc.isenabled() else "paused")
 """
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_a_garbage_collection_does_not_corrupt_the_stack_that_is_being_read():
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, check=False

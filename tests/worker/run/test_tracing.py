@@ -21,7 +21,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import add, cancel, echo_async, fail_once, noop, snooze
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.quick, pytest.mark.django_db]
 
 
 @pytest.fixture
@@ -135,7 +135,7 @@ def test_without_a_provider_a_job_stays_plain(settings):
     assert ActiveJob.objects.get().meta is None
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_nothing_is_imported_unless_it_is_asked_for():
     code = (
         "import sys, django; django.setup(); import django_pgjobs.worker.worker; "

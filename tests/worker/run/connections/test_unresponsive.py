@@ -64,7 +64,7 @@ class Unreliable(Running):
         return connections["default"].execute_wrapper(execute)
 
 
-@pytest.fixture(params=["direct", pytest.param("pooled", marks=pytest.mark.thorough)])
+@pytest.fixture(params=["direct", pytest.param("pooled", marks=pytest.mark.exhaustive)])
 def running(request, connection, settings):
     factories.pending_job()
     is_direct = request.param == "direct"
@@ -116,7 +116,7 @@ def test_a_lost_transaction_ends_and_releases_its_locks(running, connection, kin
     assert effects() == 0
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("running", ["pooled without comments"], indirect=True)
 def test_an_orphan_behind_a_pooler_is_found_without_comments(running, connection):
     with pytest.raises(OperationalError):

@@ -126,7 +126,7 @@ thread.join()
 """
 
 
-@pytest.mark.process
+@pytest.mark.slow
 def test_a_traced_thread_goes_on_while_a_blocked_handler_has_yet_to_get_its_exception():
     printed = subprocess.check_output([sys.executable, "-c", TRACED], timeout=PATIENCE, text=True)
 

@@ -15,6 +15,8 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, Deadline
 from tests.worker.watches import watch
 
+pytestmark = pytest.mark.quick
+
 __all__ = ["watch"]
 
 

@@ -93,7 +93,7 @@ def shapes(rows):  # noqa: C901
         ("coroutine", {}, BaseException),
         ("lane", {}, Exception),
         *(
-            pytest.param(shape, options, Exception, marks=pytest.mark.thorough)
+            pytest.param(shape, options, Exception, marks=pytest.mark.exhaustive)
             for shape, options in [
                 ("step", {}),
                 ("async_step", {}),
@@ -118,7 +118,7 @@ def test_a_swallowed_timeout_ends_the_handler(declare, worker, rows, *, shape, o
 
 @pytest.mark.parametrize(
     "shape",
-    ["plain", *(pytest.param(one, marks=pytest.mark.thorough) for one in ("coroutine", "lane"))],
+    ["plain", *(pytest.param(one, marks=pytest.mark.exhaustive) for one in ("coroutine", "lane"))],
 )
 def test_a_swallowed_force_stop_ends_the_handler(declare, worker, rows, shape):
     job = declare(name="tests.rows")(shapes(rows)[shape]).enqueue()
