@@ -83,6 +83,9 @@ class PgJobsSettings:
     full_replace: bool = False
     #: Whether a running unique job can enqueue its next run, with a delay or other arguments.
     unique_next_run: bool = False
+    #: Whether choices and entered arguments arrive as their annotated types, an object that would
+    #: arrive changed is refused, and a job whose argument stays invalid ends up dead.
+    exact_types: bool = False
     #: Whether ``pgjobs_enqueue()`` takes the options that a call omits from the job's declaration.
     sql_declared_options: bool = False
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
