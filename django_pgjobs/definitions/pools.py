@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -25,16 +26,23 @@ _SPARE_THREADS: Final = 3
 
 
 def count_spare_threads(
-    settings: PgJobsSettings, pools: Iterable[int], *, is_default: bool
+    settings: PgJobsSettings,
+    pools: Iterable[int],
+    jobs: Iterable[JobDefinition] = (),
+    *,
+    is_default: bool,
 ) -> int:
     """Return the threads beyond a worker's concurrency. One that was chosen is a maximum.
 
-    There is only one if any of Django's connection ``pools`` may be too small for more.
+    There is only one if any of Django's connection ``pools`` may be too small for more, and none
+    if it would leave a thread that runs ``jobs`` without a connection.
     """
     if not (settings.fair_names and is_default):
         return 0
-    needed = settings.concurrency + _SPARE_THREADS + settings.async_threads
-    return _SPARE_THREADS if all(size >= needed for size in pools) else 1
+    smallest = min(pools, default=inf)
+    if smallest >= settings.concurrency + _SPARE_THREADS + settings.async_threads:
+        return _SPARE_THREADS
+    return 1 if smallest > count_threads(settings, jobs, settings.concurrency) else 0
 
 
 def count_threads(settings: PgJobsSettings, jobs: Iterable[JobDefinition], threads: int) -> int:

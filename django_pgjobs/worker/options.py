@@ -17,7 +17,6 @@ from ..definitions.pools import ASYNC, PROCESSES, THREADS, count_spare_threads, 
 from ..definitions.registry import Registry
 from ..parsing import parse_list, short_repr
 from ..store.connections.backends import read_pool_sizes
-from .capacity import SPARE
 from .extensions import find_extension
 from .pools.pool import pools_wanted
 
@@ -81,26 +80,27 @@ class WorkerOptions:
             for alias in dict.fromkeys([*(self.shards or shards), *self.stolen_from])
         ]
 
-    @property
-    def spare_threads(self) -> int:
-        """The threads beyond ``concurrency``."""
+    def count_spare_threads(self, registry: Registry) -> int:
+        """Return the number of threads beyond ``concurrency``."""
         pools = read_pool_sizes().values()
-        return count_spare_threads(self.settings, pools, is_default=self.is_concurrency_default)
+        return count_spare_threads(
+            self.settings, pools, registry, is_default=self.is_concurrency_default
+        )
 
     def count_threads(self, registry: Registry) -> int:
         """Return how many threads of the worker's own process may hold a Django connection."""
-        return count_threads(self.settings, registry, self.concurrency + self.spare_threads)
+        threads = self.concurrency + self.count_spare_threads(registry)
+        return count_threads(self.settings, registry, threads)
 
     @property
     def sizes(self) -> dict[str, int]:
-        """The concurrency of each pool."""
+        """The concurrency of each pool, without spare threads."""
         return {
             THREADS: self.concurrency,
             ASYNC: self.async_concurrency,
             PROCESSES: self.process_concurrency
             or self.settings.process_concurrency
             or available_cpus(follows_limit=self.settings.follow_cpu_limit),
-            **({SPARE: self.spare_threads} if self.spare_threads else {}),
         }
 
 

@@ -31,7 +31,7 @@ from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt
-from .capacity import MAX_PREFETCH_WAIT, Capacity, Turns
+from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
 from .extensions import find_extension
 from .feed import Feed, FeedDependencies
 from .options import WorkerOptions
@@ -96,6 +96,8 @@ class Worker:
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {n: size for n, size in options.sizes.items() if n in wanted or n != ASYNC}
+        if spare_threads := options.count_spare_threads(registry):
+            sizes[SPARE] = spare_threads
         self._routing = self._routing_class(registry, options.pool, sizes)
         self._capacity = Capacity(
             sizes,

@@ -191,7 +191,9 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
 def _check_pools(settings: PgJobsSettings) -> Check:
     """Compare Django's connection pools with a worker that is started without options."""
     sizes = read_pool_sizes()
-    spare = count_spare_threads(settings, sizes.values(), is_default=not has_concurrency())
+    spare = count_spare_threads(
+        settings, sizes.values(), registry, is_default=not has_concurrency()
+    )
     threads = count_threads(settings, registry, settings.concurrency + spare)
     findings = [
         Finding(
