@@ -22,6 +22,13 @@ _FIND_PREPARED: Final = """
         (SELECT left(statement, 100) FROM pg_prepared_statements WHERE name = %s)
 """
 
+#: Both are null if the table isn't on the search path.
+_READ_ACCESS: Final = """
+    SELECT has_column_privilege(to_regclass('jobs_active'), 'fence_token', 'SELECT'),
+        has_column_privilege(to_regclass('jobs_active'), 'progress', 'UPDATE')
+            AND NOT current_setting('transaction_read_only')::boolean
+"""
+
 
 class CallersSession(Session):
     """A worker session that uses the caller's Django connection."""
@@ -47,6 +54,16 @@ class CallersSession(Session):
     def count_blocked(self) -> int:
         """Return the number of jobs that are blocked at a gate."""
         return self._count("SELECT count(*) FROM jobs_active WHERE held_by IS NOT NULL")
+
+    def read_access(self) -> tuple[bool, bool]:
+        """Return whether the connection can read running jobs right now, and update them.
+
+        A handler may have changed its role or search path, or made its transaction read-only.
+        Trying in a savepoint is unsafe: it could overlap one of an async handler's ORM thread.
+        """
+        with self._lent.cursor() as cursor:
+            can_read, can_update = cursor.execute(_READ_ACCESS, {}).fetchone()
+        return bool(can_read), bool(can_update)
 
     def _count(self, query: str) -> int:
         with self._lent.cursor() as cursor:

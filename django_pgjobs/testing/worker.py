@@ -208,8 +208,11 @@ class InlineWorker(Worker):
         status = self._session.connection.info.transaction_status
         is_usable = status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}
         if is_due and is_usable and not attempt.has_ended:
-            self._feed.heartbeat.report()
-            self._feed.heartbeat.check_now([attempt])
+            can_read, can_update = self._session.read_access()
+            if can_update:
+                self._feed.heartbeat.report()
+            if can_read:
+                self._feed.heartbeat.check_now([attempt])
 
     def execute(self, attempt: Attempt) -> Sequence[Ended]:
         """Run an attempt's handler, and return the outcome of each job in its chunk.
