@@ -167,3 +167,64 @@ def test_a_check_warns_if_another_router_decides_first(settings, routers, ids):
     settings.DATABASE_ROUTERS = routers
 
     assert [message.id for message in check_replicas()] == ids
+
+
+class ReadsGroupsElsewhere:
+    def db_for_read(self, model, **hints):
+        return "elsewhere" if model is Group else None
+
+
+class KeepsGroupsElsewhere(ReadsGroupsElsewhere):
+    def allow_migrate(self, db, app_label, model_name=None, **hints):
+        return model_name != "group"
+
+
+class MigratesNothing(ReadsGroupsElsewhere):
+    def allow_migrate(self, db, app_label, **hints):
+        return False
+
+    def db_for_write(self, model, **hints):
+        return "legacy"
+
+
+class ReadsAllElsewhere:
+    def db_for_read(self, model, **hints):
+        return "elsewhere"
+
+
+class WritesToDefault(ReadsFromReplica):
+    def db_for_write(self, model, **hints):
+        return "default"
+
+
+@pytest.mark.parametrize(
+    ("own", "is_managed", "options", "alias"),
+    [
+        (ReadsGroupsElsewhere, False, {"NAME": "warehouse"}, "elsewhere"),
+        (KeepsGroupsElsewhere, True, {"NAME": "warehouse"}, "elsewhere"),
+        (ReadsGroupsElsewhere, True, {"NAME": "pooled"}, "default"),
+        (ReadsGroupsElsewhere, False, {}, "default"),
+        (
+            ReadsGroupsElsewhere,
+            False,
+            {"NAME": "pooled", "TEST": {"MIRROR": "default"}},
+            "default",
+        ),
+        (ReadsAllElsewhere, False, {"NAME": "pooled"}, "default"),
+        (MigratesNothing, False, {"NAME": "pooled"}, "legacy"),
+    ],
+)
+def test_a_model_stays_in_a_warehouse_but_not_in_a_replica(
+    declare, settings, *, own, is_managed, options, alias
+):
+    @declare
+    def route():
+        return router.db_for_read(Group)
+
+    route.enqueue()
+    settings.DATABASE_ROUTERS = [OURS, own(), WritesToDefault()]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Group._meta, "managed", is_managed)
+        patch.setitem(connections.settings, "elsewhere", connections.settings["default"] | options)
+
+        assert results() == [alias]

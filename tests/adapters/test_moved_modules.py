@@ -7,7 +7,7 @@ from importlib import import_module
 
 import pytest
 
-from django_pgjobs import EnqueuedJob
+from django_pgjobs import EnqueuedJob, tenant_number
 from django_pgjobs.adapters.moved_modules import MOVED
 from django_pgjobs.store.sql import plans
 
@@ -31,3 +31,7 @@ def test_the_modules_of_a_package_move_with_it():
 
 def test_a_pickle_of_the_last_release_finds_its_class():
     assert pickle.loads(b"cdjango_pgjobs.producer.enqueued\nEnqueuedJob\n.") is EnqueuedJob  # noqa: S301
+
+
+def test_a_public_function_is_still_where_a_release_defined_it():
+    assert import_module("django_pgjobs.definitions.tenants").tenant_number is tenant_number

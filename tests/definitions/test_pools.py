@@ -11,7 +11,8 @@ from tests.app.jobs import noop
 
 
 @pytest.mark.parametrize(
-    ("is_fair", "pools", "spare"), [(True, [], 3), (True, [99, 2], 1), (False, [], 0)]
+    ("is_fair", "pools", "spare"),
+    [(True, [], 3), (True, [99, 11], 1), (True, [99, 10], 0), (False, [], 0)],
 )
 def test_spare_threads_need_fair_names_and_room_in_every_connection_pool(is_fair, pools, spare):
     settings = PgJobsSettings.from_mapping({"FAIR_NAMES": is_fair})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from http import HTTPStatus
 from types import SimpleNamespace
 
@@ -60,3 +61,26 @@ def test_a_mute_from_before_the_job_name_counted_still_applies(connection):
     mute_error(fingerprint_of(error("ApiError", status=400)))
 
     assert ["401" in one.text for one in problems_of(connection)] == [True]
+
+
+@pytest.mark.parametrize(
+    ("muted_class", "muted_job", "is_covered"),
+    [
+        ("S3Error", "", True),
+        ("S3Error", "export", True),
+        ("S3Error", "import", False),
+        ("S4Error", "", False),
+    ],
+)
+def test_released_mutes_of_a_class_with_digits_apply(
+    connection, muted_class, muted_job, is_covered
+):
+    set_up_site(connection)
+    fingerprint = fingerprint_of(error("S3Error", status=400), "export")
+    factories.dead_job(fingerprint=fingerprint)
+    # 0.7 hashed the class, and 0.9 the class with the job's name.
+    variant = sha256(f"{__name__}.{muted_class}{muted_job}".encode()).hexdigest()[:6]
+
+    mute_error(f"{fingerprint[:16]}{variant}400")
+
+    assert (problems_of(connection) == []) is is_covered

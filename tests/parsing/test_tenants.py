@@ -5,11 +5,13 @@ from __future__ import annotations
 from uuid import UUID
 
 import pytest
+from django.apps import apps
 from django.contrib.auth.models import Group
+from django.db.models import BigIntegerField
 
 from django_pgjobs import tenant_number
 from django_pgjobs.exceptions import InvalidOption
-from django_pgjobs.models import QueueConfig
+from django_pgjobs.models import QueueConfig, TenantConfig
 from django_pgjobs.parsing.tenants import parse_tenant
 from tests.app.jobs import noop
 
@@ -47,3 +49,18 @@ def test_only_text_or_a_uuid_is_hashed(key):
 
 def test_a_typed_tenant_is_an_id_or_a_uuid_in_any_case():
     assert [parse_tenant(text) for text in ("0", "#7", str(KEY).upper())] == [0, 7, ID]
+
+
+def test_tenant_fields_have_the_class_that_libraries_look_up():
+    models = apps.get_app_config("django_pgjobs").get_models()
+    fields = [field for model in models for field in model._meta.fields]
+
+    assert {type(field) for field in fields if field.name == "tenant_id"} == {BigIntegerField}
+
+
+def test_a_tenant_field_takes_a_uuid(db):
+    config = TenantConfig.objects.create(tenant_id=KEY)
+
+    assert config.tenant_id == ID
+    assert TenantConfig.objects.get(tenant_id=KEY) == config
+    assert TenantConfig.objects.get(pk__in=[KEY]) == config

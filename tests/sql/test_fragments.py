@@ -83,3 +83,10 @@ def test_a_printed_statement_can_be_pasted_into_psql(db, conninfo):
 def test_an_unknown_statement_gets_a_suggestion(db):
     with pytest.raises(CommandError, match="claim_jobs"):
         call_command("pgjobs_explain", sql="claim_job")
+
+
+@pytest.mark.parametrize("name", ["list_fronts", "claim/list_fronts.sql", "list_next_jobs"])
+def test_a_renamed_statement_is_printed_by_either_name(db, name):
+    call_command("pgjobs_explain", sql=name, stdout=(out := StringIO()))
+
+    assert "after_tenants" in out.getvalue()

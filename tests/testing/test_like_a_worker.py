@@ -84,3 +84,37 @@ def test_progress_can_be_reported_in_a_failed_transaction(declare):
     reports.enqueue()
 
     assert [run.outcome for run in run_jobs()] == ["completed"]
+
+
+@pytest.mark.django_db
+@pytest.mark.parametrize(
+    "change", ["transaction_read_only = on", "search_path = pg_catalog", "ROLE pg_monitor"]
+)
+def test_progress_waits_while_the_handlers_connection_cannot_store_it(declare, change):
+    @declare
+    def reports(context: JobContext):
+        with transaction.atomic(), connection.cursor() as cursor:
+            cursor.execute(f"SET LOCAL {change}")
+            context.progress(1, 2)
+            cursor.execute("SELECT 1")
+            transaction.set_rollback(True)
+        assert not context.is_cancelled
+        return get_job(context.id).progress.percent
+
+    reports.enqueue()
+
+    assert [run.result for run in run_jobs()] == [50]
+
+
+@pytest.mark.django_db
+def test_a_cancellation_arrives_in_a_read_only_transaction(declare):
+    @declare
+    def stops(context: JobContext):
+        get_job(context.id).cancel()
+        with transaction.atomic(), connection.cursor() as cursor:
+            cursor.execute("SET TRANSACTION READ ONLY")
+            assert context.is_cancelled
+
+    stops.enqueue()
+
+    assert [run.outcome for run in run_jobs()] == ["cancelled"]

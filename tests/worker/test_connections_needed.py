@@ -37,7 +37,8 @@ def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, 
 @pytest.mark.parametrize(
     ("chosen", "size", "spare", "is_enough"),
     [
-        ({}, 14, 1, False),
+        ({}, 13, 0, False),
+        ({}, 14, 0, True),
         ({}, 15, 1, True),
         ({}, 16, 1, True),
         ({}, 17, 3, True),
@@ -56,7 +57,7 @@ def test_the_doctor_and_the_worker_agree_on_a_pool_size(
         options(), concurrency=10, settings=get_settings(), is_concurrency_default=not chosen
     )
 
-    assert worker.spare_threads == spare
+    assert worker.count_spare_threads(jobs) == spare
     assert (worker.count_threads(jobs) <= size) is is_enough
     assert bool(live_checks._check_pools(get_settings()).findings) is not is_enough
 
