@@ -145,6 +145,7 @@ def _is_declared(attribute: Any) -> bool:
 
 def _attribute(attribute: Any) -> str:
     name, value = attribute.name, str(attribute.value or "")
+    value = value.replace("tenant_id_field(", "models.BigIntegerField(")
     if model_field := re.match(r"([\w.]*(?:Field|Key))\(", value):
         return f"{name}: {model_field[1]}"
     value = re.sub(r"^(dataclasses\.)?field\(.*default.*", "...", value)
