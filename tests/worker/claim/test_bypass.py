@@ -429,7 +429,9 @@ def test_a_concurrency_from_celery_is_a_maximum_too():
     app = Celery(set_as_current=False, fixups=[])
     app.conf.update(worker_pool="threads", worker_concurrency=3)
 
-    assert CeleryExtension(app).adapt(options_of(is_concurrency_default=True)).spare_threads == 0
+    options = CeleryExtension(app).adapt(options_of(is_concurrency_default=True))
+
+    assert options.count_spare_threads(Registry()) == 0
 
 
 def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
