@@ -146,7 +146,7 @@ def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, mo
             random.choice(ways)(random.choice(shapes)(value))
             owners[ActiveJob.objects.latest("pk").pk] = person
         owners[later.enqueue(person[1]).id] = person
-        owners[later.using(idempotency_key=f"welcome-{person[1]}").enqueue().id] = person
+        owners[later.using(idempotency_key=f"welcome:{person[1]}").enqueue().id] = person
     run_jobs()
     listed = random.sample(people, 2)
     cells = [str(value) for person in listed for value in person]
@@ -209,10 +209,10 @@ def test_the_key_of_a_doubtful_job_can_be_looked_up():
 
 
 def test_an_address_is_found_in_a_key_and_in_a_file_name():
-    echo.using(idempotency_key=f"welcome-{ANN}").enqueue()
-    echo.using(idempotency_key=f"reminder_{ANN}").enqueue()
+    echo.using(idempotency_key=f"welcome:{ANN}").enqueue()
+    echo.using(idempotency_key=f"reminder/{ANN}").enqueue()
     echo.enqueue(f"exports/{ANN}.csv")
-    put_schedule(None, echo, name=f"digest-{ANN}", cron="@monthly")
+    put_schedule(None, echo, name=f"digest:{ANN}", cron="@monthly")
     others = [echo.enqueue(one).id for one in (f"jo{ANN}", f"mary.{ANN}", f"{ANN}.au")]
     others.append(echo.using(idempotency_key=f"welcome-mary.{ANN}").enqueue().id)
 
@@ -342,6 +342,13 @@ class TestLists:
     @pytest.mark.parametrize("text", ["Spring Sale\n@", "@\nSpring Sale", "Name\nSpring Sale\n@"])
     def test_a_name_is_accepted_on_any_line(self, erase_list, text):
         assert erase_list(text) == 2
+
+    def test_a_heading_in_other_peoples_tasks_stops_the_erasure(self, celery, erase_list):
+        for address in ("eve@example.com", "joe@example.com"):
+            celery_tasks.add.apply_async([address, "Dear reader"], compression="gzip", argsrepr="")
+
+        with pytest.raises(CommandError, match="Line 1"):
+            erase_list("Reader\n@")
 
     def test_a_placeholder_is_skipped(self, erase_list):
         collect.enqueue(coupon=None, note="NULL, N/A, none, unknown or ----, \\N, 0000")

@@ -49,7 +49,8 @@ class Person:
         tag: a job tag, as in ``using(tags=["customer:42"])``.
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
             date, time or email address matches in any ordinary spelling. The top level of an
-            outbox event's data counts as arguments too, and so do those of a Celery task.
+            outbox event's data counts as arguments too, and so do those of a Celery task, and
+            the fields of dataclasses and pydantic models at any depth.
         text: case-insensitive text in any value of a job. An email address, a full name or a
             number doesn't match inside a longer one, and the names of arguments don't match.
 
@@ -98,7 +99,10 @@ class Erasure:
         undecoded: Celery tasks whose message could only be searched as raw text, as in "job 7".
             Erase again from a process that has their serializer.
         uncertain: what was left alone because it may be someone else's, as in "job 7". It has the
-            text inside a longer one, or descends from a tagged job through a unique one.
+            text inside a longer one, has the value in an object's ``id`` or ``pk``, or descends
+            from a tagged job through a unique one.
+        uncertain_records: the same for rows outside of jobs and schedules. Each is named by its
+            table, and its id if it has one, as in "admin_audit_log 7".
         kept_files: argument files of erased jobs that another installation may have written, as
             in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
@@ -116,6 +120,7 @@ class Erasure:
     uncertain: list[str] = field(default_factory=list)
     kept_files: list[str] = field(default_factory=list)
     unreached: list[str] = field(default_factory=list)
+    uncertain_records: list[str] = field(default_factory=list)
 
 
 @on_all_shards
@@ -171,6 +176,7 @@ def erase(
     done.lost_files = sorted(search.lost_files)
     done.undecoded = sorted(search.undecoded)
     done.uncertain = search.find_doubtful([*ids, *done.running])
+    done.uncertain_records = search.find_doubtful_records([*ids, *done.running])
     done.unreached = find_unreached()
     return done
 
@@ -187,7 +193,11 @@ def preview(*persons: Person) -> Erasure:
     jobs, schedules = search.find_all()
     ids = {*jobs, *find_erasable_hooks(jobs)}
     total = len(ids) + len(schedules + search.find_other_results())
-    return Erasure(jobs=total, uncertain=search.find_doubtful(ids))
+    return Erasure(
+        jobs=total,
+        uncertain=search.find_doubtful(ids),
+        uncertain_records=search.find_doubtful_records(ids),
+    )
 
 
 def find_matches(persons: list[Person]) -> list[set[Subject]]:
@@ -197,6 +207,13 @@ def find_matches(persons: list[Person]) -> list[set[Subject]]:
     search.find_all()
     search.find_other_results()
     return [search.find_text(one.text) for one in persons]
+
+
+def find_selected(persons: list[Person]) -> set[Subject]:
+    """Return the jobs and schedules of all the persons on this shard. Raises like ``preview``."""
+    require_all_rows()
+    jobs, schedules = Search(tuple(persons), None).find_all()
+    return {("job", key) for key in jobs} | {("schedule", key) for key in schedules}
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:

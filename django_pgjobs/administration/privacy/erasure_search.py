@@ -15,6 +15,7 @@ from django.db.models.fields.json import KeyTransform
 from django.db.models.functions import Cast
 
 from ...conf import get_connection, get_shards
+from ...definitions.arguments.codec import TYPED, split_tag
 from ...definitions.arguments.encryption import MARK, decrypt_arguments
 from ...definitions.arguments.files import FILE_MARK, read_remaining_files
 from ...definitions.steps.values import Owner
@@ -27,7 +28,7 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import OutputPiece
 from ...models.steps import VALUE_COLUMNS
-from ...schema.job_data import ATTEMPT, PART, place_of, places_of
+from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_of, places_of
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
@@ -57,6 +58,15 @@ KEPT_FILES: Final = "kept_files"
 #: It repeats arguments and keys, among the names of limits and jobs.
 _NOT_SEARCHED: Final = "held_by"
 
+#: Any class may have these fields, so their names don't say whether 42 is a person or a product.
+_GENERIC_FIELDS: Final = ("id", "pk")
+
+#: The maintenance process soon replaces their rows, so a doubt about one needs no action.
+_SHORT_LIVED_TABLES: Final = ("database_state", "pgjobs_gate_changes")
+
+#: The kind of subject for a row that belongs to no job or schedule.
+_RECORD: Final = "record"
+
 
 class Search:
     """A full scan for a person's data, which remembers the rows that it couldn't read."""
@@ -75,7 +85,7 @@ class Search:
         # The database only finds the candidates for a text.
         self._has_spelling = _any(Q(_text__icontains=one) for one in self.texts.patterns)
         self._found: set[Subject] = set()
-        self._shared: set[Subject] = set()
+        self._doubtful: set[Subject] = set()
         self._jobs_of_results: dict[Subject, Subject] = {}
         self._last_ids: dict[type[Any], int] = {}
 
@@ -109,7 +119,6 @@ class Search:
         # While the history is searched, the person's jobs may enqueue others.
         for model in (ActiveJob, CompletedJob, ActiveJob, CronSchedule):
             self._scan(model)
-        self.texts.accept_keys()
         return self._ids_of("job"), self._ids_of("schedule")
 
     def find_text(self, text: str | None) -> set[Subject]:
@@ -119,10 +128,35 @@ class Search:
 
     def find_doubtful(self, jobs: Iterable[int]) -> list[str]:
         """Return what may be the person's, as in "job 7", but isn't erased like these jobs."""
-        doubts = self._shared | self.texts.find_doubtful()
+        doubts = self._doubtful | self.texts.find_doubtful()
         erased = {*self._found, *self.texts.matches, *(("job", one) for one in jobs)}
         left = {self._jobs_of_results.get(one, one) for one in doubts} - erased
-        return [f"{kind} {key}" for kind, key in sorted(left)]
+        return [f"{kind} {key}" for kind, key in sorted(left) if kind != _RECORD]
+
+    def find_doubtful_records(self, jobs: Iterable[int]) -> list[str]:
+        """Like ``find_doubtful``, for the rows outside of jobs, as in "admin_audit_log 7"."""
+        if self.tenants is not None or not self.texts:
+            return []
+        doubtful_jobs = {key for kind, key in self.texts.find_doubtful() if kind == "job"}
+        known_jobs = doubtful_jobs.union(jobs)
+        with bound_on_server(get_connection()):
+            for place in places_of(TRACE):
+                if place.table not in _SHORT_LIVED_TABLES:
+                    self._search_records(place, known_jobs)
+        left = self.texts.find_doubtful().difference(self.texts.matches)
+        records = (key for kind, key in left if kind == _RECORD)
+        return sorted({name for name, _ in records})
+
+    def _search_records(self, place: Place, known_jobs: set[int]) -> None:
+        rows = _with_text(place.model.objects.all()).filter(self._has_spelling)
+        for position, row in enumerate(rows.values()):
+            # The copy of a job's key or result is erased with that job.
+            if row.get("parent_id", row.get("job_id")) in known_jobs:
+                continue
+            # Any other primary key may contain the person's data.
+            name = f"{place.table} {row['id']}" if "id" in row else place.table
+            values = [row[column] for column in place.columns]
+            self.texts.search(walk(values), (_RECORD, (name, position)))
 
     def _ids_of(self, kind: str) -> list[Any]:
         return sorted(key for one, key in {*self._found, *self.texts.matches} if one == kind)
@@ -142,7 +176,7 @@ class Search:
                     self._search_rows(rows, kind)
                 if model is not CronSchedule:
                     shared = _ids(rows.filter(self._has_tag("parent_tags")))
-                    self._shared.update((kind, one) for one in shared)
+                    self._doubtful.update((kind, one) for one in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
                     self._search_parts(rows)
 
@@ -191,12 +225,12 @@ class Search:
         wanted = self._has_spelling | Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)
         if rows.model is not CronSchedule:
             wanted |= Q(meta__has_key="celery")
+        if self.arguments:
+            wanted |= Q(_text__contains=TYPED)
         for row in page_rows(rows.filter(wanted), PAGE):
             values = {name: getattr(row, name) for name in _columns(rows.model)}
             subject, meta = (kind, row.pk), values.get("meta") or {}
             del values["payload"]
-            key = values.pop("name" if rows.model is CronSchedule else "idempotency_key")
-            self.texts.search_key(key or "", subject)
             self.texts.search(walk([*values.values()]), subject, meta)
             if "celery" in meta:
                 self._jobs_of_results[RESULT, str(meta["celery"])] = subject
@@ -208,12 +242,7 @@ class Search:
     def _search_payload(self, row: Any, subject: Subject, *, is_task: bool) -> None:
         name = f"{subject[0]} {row.pk}"
         try:
-            remaining, lost = read_remaining_files(row.payload)
-            payload = decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id)
-        except StorageUnavailable as error:
-            raise OperationError(
-                f"Job {row.pk} can't be searched. {error} Run the erasure again later."
-            ) from error
+            payload, lost = read_payload(row)
         except (EncryptionKeyMissing, UndecodablePayload):
             self.unreadable.add(name)
             return
@@ -221,11 +250,8 @@ class Search:
         named = list(_arguments_in(payload, row.job_name))
         if not (message and message.headers):
             self.texts.search(walk(payload), subject, {*chain(*named)})
-        if (message and self.tasks.is_in_message(message, subject)) or any(
-            key in arguments and wanted.matches(arguments[key])
-            for arguments in named
-            for key, wanted in self.arguments
-        ):
+        is_in_message = message and self.tasks.is_in_message(message, subject)
+        if is_in_message or any(self._has_argument(arguments, subject) for arguments in named):
             self._found.add(subject)
         elif subject not in self.texts.matches:
             if message and isinstance(message.body, bytes):
@@ -233,6 +259,46 @@ class Search:
             for problem in lost:
                 self.unreadable.add(name)
                 self.lost_files.add(f"Job {row.pk}: {problem}")
+
+    def _has_argument(self, arguments: dict[str, Any], subject: Subject) -> bool:
+        """Return whether an argument or a typed argument's field matches, and note any doubt."""
+        for name, wanted in self.arguments:
+            if name in arguments and wanted.matches(arguments[name]):
+                return True
+            if any(map(wanted.matches, _read_fields(arguments, name))):
+                if _fold(name) not in _GENERIC_FIELDS:
+                    return True
+                self._doubtful.add(subject)
+        return False
+
+
+def read_payload(row: Any) -> tuple[Any, Iterable[object]]:
+    """Return the decrypted payload of a job or a schedule, and the problem of each lost file.
+
+    Raises:
+        OperationError: the storage for large arguments failed.
+        EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
+    """
+    try:
+        remaining, lost = read_remaining_files(row.payload)
+    except StorageUnavailable as error:
+        raise OperationError(
+            f"Job {row.pk} can't be searched. {error} Run the erasure again later."
+        ) from error
+    return decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id), lost
+
+
+def _read_fields(arguments: dict[str, Any], name: str) -> Iterator[Any]:
+    """Yield the value of each field with this name, at any depth of the typed arguments."""
+    objects = [data for tag, data in map(split_tag, arguments.values()) if tag == TYPED]
+    for part in walk(objects):
+        if isinstance(part, dict):
+            yield from (value for field, value in part.items() if _fold(field) == _fold(name))
+
+
+def _fold(name: str) -> str:
+    """Give a field the same spelling as the alias that it is stored under, such as customerId."""
+    return name.replace("_", "").replace("-", "").lower()
 
 
 def _arguments_in(payload: Any, job_name: str = "") -> Iterator[dict[str, Any]]:

@@ -71,6 +71,11 @@ def spell_uuids(text: str) -> set[str]:
     return {text, *(_respell(bare, spell) for spell in spellings)}
 
 
+def locate_uuids(text: str) -> list[tuple[int, int]]:
+    """Return the start and the end of each UUID in a text."""
+    return [found.span() for found in _UUID.finditer(text)]
+
+
 def _respell(text: str, spell: Callable[[UUID], str]) -> str:
     return _UUID.sub(lambda found: spell(UUID(found[0])), text)
 

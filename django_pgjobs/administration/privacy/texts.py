@@ -1,9 +1,9 @@
 """The rule by which an erasure matches a text.
 
 A text matches any stored value that contains it, in any case, but not as part of a longer number,
-full name or email address. A file extension after an address, or a label before it in a key, is no
-part of it. A longer name is doubtful, and so is an address that other punctuation makes longer,
-unless it is known to be real.
+full name or email address. Such a part is doubtful, unless the longer text is plainly something
+else: another address, or another number around a short one. A UUID matches anywhere.
+
 The patterns mean the same to Python and to PostgreSQL, where ``mentions`` applies them.
 """
 
@@ -23,7 +23,7 @@ from uuid import UUID
 
 from ...definitions.arguments.payloads import encode
 from ...schema.job_data import FIELD_NAME
-from .spellings import spell_uuids
+from .spellings import locate_uuids, spell_uuids
 from .task_formats import walk
 
 ADDRESS: Final = re.compile(r"\w[\w.+'%&=-]*@[\w-]+(?:\.[\w-]+)+")
@@ -42,16 +42,26 @@ _EXTENSION: Final = r"\.(?:csv|docx?|eml|html?|jpe?g|jsonl?|log|pdf|png|tar|txt|
 _START: Final = rf"(?:^|[^{_LETTERS}_.+'\\-]|\\(?![bfnrt])|{_ESCAPES})[_.+'-]*"
 _END: Final = rf"(?:{_EXTENSION}|(?!(?:-[{_LETTERS}-]*)?\.[{_LETTERS}]))(?![{_LETTERS}])"
 
-#: A full name is any text with a space. It continues in "Joann Lee" and "Mary-Ann Leeson".
-_NAME_START: Final = rf"(?:(?<![{_LETTERS}])(?<![{_LETTERS}]-)|{_ESCAPES})"
-_NAME_END: Final = rf"(?![{_LETTERS}])"
+#: A full name is any text with a space. It continues in "Mary-Ann Leeson" and "Joann Lee-Smith".
+_HYPHEN: Final = r"[\u2010\u2011-]"
+_NAME_START: Final = rf"(?:(?<![{_LETTERS}])(?<![{_LETTERS}]{_HYPHEN})|{_ESCAPES})"
+_NAME_END: Final = rf"(?![{_LETTERS}])(?!{_HYPHEN}(?![0-9])[{_LETTERS}])"
+
+_NUMBER_START: Final = rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})"
+_NUMBER_END: Final = r"(?!\.?[0-9])"
+
+#: Unlike a phone or account number, it is part of many other numbers by chance.
+_SHORT_NUMBER: Final = re.compile(r"[0-9]{1,5}")
 
 #: What punctuation can join to the start and to the end of an address.
 _BEFORE: Final = rf"(?<![{_LETTERS}_.+'-])[_.+'-]*((?:[{_LETTERS}_.+'-]*[_.+'-])?"
 _AFTER: Final = rf"(?:[.-][{_LETTERS}-]+)*)(?![{_LETTERS}])"
 
+#: Countries with domains such as "com.au". Any other two letters may be a file extension.
+_COUNTRY: Final = "ar|au|br|cn|co|eg|hk|id|il|in|jp|kr|mx|my|ng|nz|ph|pk|sg|th|tr|tw|ua|uk|vn|za"
+
 #: A whole value that adds "mary." or ".au" is a real address. Programs join with "-" and "_".
-_REAL_PART: Final = re.compile(r"[^-_]*[.+']|\.[a-z]{2}")
+_REAL_PART: Final = re.compile(rf"[^-_]*[.+']|\.(?:{_COUNTRY})")
 
 _FIELD_IN_REPR: Final = re.compile(rf"[{{,] ?'({FIELD_NAME})':")
 
@@ -72,7 +82,7 @@ class Texts:
         self.matches = defaultdict[Subject, set[str]](set)
         self._texts = defaultdict[str, set[str]](set)
         self._longer = defaultdict[str, set[Subject]](set)
-        self._keys: dict[Subject, tuple[str, str]] = {}
+        self._doubtful: set[Subject] = set()
         self._real: set[str] = set()
         for text in texts:
             composed = normalize("NFC", text)
@@ -87,29 +97,15 @@ class Texts:
     def search(self, parts: Iterable[Any], subject: Subject, names: Collection[str] = ()) -> None:
         """Record the texts among the parts that ``walk`` yields. ``names`` are of arguments."""
         for value, is_field in _read_values(parts, names) if self else ():
-            for one in self.find_parts(value):
+            for spelling in self.find_parts(value):
+                pattern = self.patterns[spelling]
                 # The key of a dict can be data, such as a username.
-                if value == one if is_field else re.search(self.patterns[one], value, re.I):
-                    self.matches[subject] |= self._texts[one]
-                elif self.patterns[one].endswith(_END):
-                    self._note_longer(one.lower(), value.lower(), subject)
-                elif _NAME_START in self.patterns[one] or self.patterns[one].endswith(_NAME_END):
-                    self._longer[one].add(subject)
-
-    def search_key(self, key: str, subject: Subject) -> None:
-        """Like ``search``, but leave a label and an address to ``accept_keys``."""
-        for one in filter(ADDRESS.fullmatch, self.find_parts(key)):
-            if re.fullmatch(rf"[a-z]+[-_]{re.escape(one)}", key, re.I):
-                self._keys[subject] = key.lower(), one
-        self.search([] if subject in self._keys else [key], subject)
-
-    def accept_keys(self) -> None:
-        """Decide on those keys. One that is also among the values may be someone's address."""
-        for subject, (key, one) in self._keys.items():
-            if key in self._longer:
-                self._longer[key].add(subject)
-            else:
-                self.matches[subject] |= self._texts[one]
+                if value == spelling if is_field else re.search(pattern, value, re.I):
+                    self.matches[subject] |= self._texts[spelling]
+                elif pattern.endswith(_END):
+                    self._note_longer(spelling.lower(), value.lower(), subject)
+                elif not (is_field or _is_in_other_number(spelling, value)):
+                    self._doubtful.add(subject)
 
     def find_parts(self, stored: str) -> list[str]:
         """Return the spellings that occur at all, even as part of something else."""
@@ -119,9 +115,11 @@ class Texts:
     def find_doubtful(self) -> set[Subject]:
         """Return the subjects with a longer text that isn't known to be someone else's."""
         real = tuple(self._real)
-        return {
-            one for key, some in self._longer.items() if not key.endswith(real) for one in some
-        }
+        doubtful = set(self._doubtful)
+        for address, subjects in self._longer.items():
+            if not address.endswith(real):
+                doubtful |= subjects
+        return doubtful
 
     def _note_longer(self, address: str, value: str, subject: Subject) -> None:
         for longer in re.findall(_BEFORE + re.escape(address) + _AFTER, value):
@@ -134,11 +132,28 @@ def _boundaries_of(text: str) -> tuple[str, str]:
     """Return the patterns for what may come before and after a text."""
     if ADDRESS.fullmatch(text):
         return _START, _END
-    start, end = (_NAME_START, _NAME_END) if re.fullmatch(r"\w.* .*\w", text) else ("", "")
-    return (
-        rf"(?:(?<![0-9])(?<![0-9]\.)|{_ESCAPES})" if text[0].isdigit() else start,
-        r"(?!\.?[0-9])" if text[-1].isdigit() else end,
-    )
+    is_name = re.fullmatch(r"\w.* .*\w", text)
+    before = _NAME_START if is_name else ""
+    after = _NAME_END if is_name else ""
+    if text[0].isdigit():
+        before = _NUMBER_START
+    if text[-1].isdigit():
+        after = _NUMBER_END
+    for start, end in locate_uuids(text):
+        if start == 0:
+            before = ""
+        if end == len(text):
+            after = ""
+    return before, after
+
+
+def _is_in_other_number(text: str, value: str) -> bool:
+    """Return whether a text is a short number, and the value has it only in different numbers."""
+    if not _SHORT_NUMBER.fullmatch(text):
+        return False
+    padded = rf"0*{text}(?:\.0+)?{_NUMBER_END}"
+    file_name = rf"{text}(?:\.[0-9]+)+{_EXTENSION}"
+    return not re.search(rf"{_NUMBER_START}(?:{padded}|{file_name})", value, re.I)
 
 
 def _read_values(parts: Iterable[Any], names: Collection[str]) -> Iterator[tuple[str, bool]]:

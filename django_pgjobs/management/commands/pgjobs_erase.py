@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-import csv
 import re
 import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import DatabaseError
 
-from ...administration.operations.erasure import Erasure, Person, erase, find_matches, preview
+from ...administration.operations.erasure import Erasure, Person, erase, preview
 from ...administration.privacy.task_search import parameters_of
-from ...administration.privacy.texts import ADDRESS
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
 from ...observability.database.schema import require_schema
-from ...parsing import parse_list
+from ...parsing import parse_integer, parse_list
 from ...parsing.suggestions import nearest
-from ...shards import on_shard
+from ..erasure_list import ErasureList, parse_erasure_list
+from ..erasure_review import ListReview, find_lines_to_check
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..options import Many
 from ..shard_command import ShardCommand, chosen_shards
@@ -36,19 +35,6 @@ _NOTHING: Final = (
     "them with a job in pgjobs_show, or try --text, which ignores case and also finds the "
     "unnamed arguments of Celery tasks. The jobs may also be erased already, or past the "
     "retention period."
-)
-
-
-#: What exports and people write in an empty cell.
-_PLACEHOLDER: Final = re.compile(
-    r"[\W_0]*(?:null|none|nil|nan|n/?a|\\N|blank|empty|unknown|undefined|tbd)?[\W_]*", re.I
-)
-
-_HEADING: Final = re.compile(
-    r"(?:(?:account|add?resse?|client|contact|customer|e?[ -]?mail|employee|first|full|iban|id"
-    r"|last|login|member|mobile|name|number|person|phone|recipient|surname|text|user|uuid|value)"
-    r"s?[\s_:-]*){1,4}",
-    re.I,
 )
 
 
@@ -77,6 +63,14 @@ class Command(ShardCommand):
             "lines from standard input, which keeps them out of the process list.",
         )
         parser.add_argument(
+            "--confirm-line",
+            action=Many,
+            may_be_empty=True,
+            type=parse_integer,
+            metavar="NUMBER",
+            help="Erase what this line of the list matches, even if it may be a heading.",
+        )
+        parser.add_argument(
             "--reason", default="", help="A reason for the audit log. Don't name the person."
         )
         parser.add_argument("--dry-run", action="store_true", help="Only count the matches.")
@@ -89,7 +83,7 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        listed = _read_list() if "-" in options["text"] else None
+        listed = _read_list(options)
         arguments = [pair for given in options["argument"] for pair in given.items()]
         persons = [
             *(Person(tag=tag) for tag in options["tag"]),
@@ -100,32 +94,35 @@ class Command(ShardCommand):
             for doubt in _find_misspellings(persons):
                 self.warn(doubt)
             if listed:
-                persons += self._review(listed, chosen_shards(options))
+                persons += self._review(listed, persons, chosen_shards(options))
             return options | {"persons": _split_lists(persons or [Person()])}
 
-    def _review(self, listed: ErasureList, aliases: list[str]) -> list[Person]:
+    def _review(
+        self, listed: ErasureList, others: list[Person], aliases: list[str]
+    ) -> list[Person]:
         """Show the matches of each line of a list, and return the persons to erase."""
+        persons = listed.entries
         try:
-            matches = _match_lines(listed.persons, aliases)
+            review = ListReview(listed, others, aliases)
         except (DatabaseError, OperationError, ShardUnavailable):
-            if listed.titles:
+            if unchecked := listed.titles + find_lines_to_check(listed):
+                numbers = ", ".join(map(str, unchecked))
+                self.warn(
+                    f"Nothing was changed, because these lines can't be checked: {numbers}. "
+                    "If they name people, pass them to --confirm-line."
+                )
                 raise
             # The erasure reports this, after it has done what it can.
-            return list(listed.persons.values())
-        persons = {key: one for key, one in listed.persons.items() if key not in listed.titles}
-        for number in listed.titles:
-            if others := matches[number].difference(*(matches[one] for one in persons)):
-                raise CommandError(
-                    f"Line {number} is above the heading, but only it matches {len(others):,} "
-                    "jobs. Nothing was changed. Remove it, or move it down if it names a person."
-                )
+            return list(persons.values())
+        review.check_titles()
         for number in sorted(listed.skipped + listed.titles):
             self.warn(f"Line {number} is a title, a heading or a placeholder, and is skipped.")
         for number in persons:
-            self.stderr.write(f"Matches of line {number}: {len(matches[number]):,}", str)
-        if unmatched := [number for number in persons if not matches[number]]:
-            _require_one_column({number: persons[number] for number in unmatched}, aliases)
-            numbers = ", ".join(map(str, unmatched))
+            self.stderr.write(f"Matches of line {number}: {len(review.matches[number]):,}", str)
+        review.check_columns()
+        review.check_entries()
+        if review.unmatched:
+            numbers = ", ".join(map(str, review.unmatched))
             self.warn(f"These lines of the input match no job or schedule: {numbers}.")
         return list(persons.values())
 
@@ -135,8 +132,10 @@ class Command(ShardCommand):
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
                 seen = preview(*persons)
-            if seen.uncertain or not seen.jobs:
-                self.warn(_describe_doubts(seen.uncertain) if seen.uncertain else _NOTHING)
+            if doubts := seen.uncertain + seen.uncertain_records:
+                self.warn(_describe_doubts(doubts))
+            elif not seen.jobs:
+                self.warn(_NOTHING)
             if options["dry_run"]:
                 self.write({"matching": seen.jobs}, [f"would erase: {seen.jobs}"], options)
                 return
@@ -187,44 +186,29 @@ class Command(ShardCommand):
                 "another installation's. In a copy of the database, leave them. After a restore "
                 "or a move, run this command again with --all-files."
             )
-        if done.uncertain:
-            raise CommandError(_describe_doubts(done.uncertain))
+        if doubts := done.uncertain + done.uncertain_records:
+            raise CommandError(_describe_doubts(doubts))
 
 
 def _describe_doubts(names: list[str]) -> str:
     return (
         f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
-        "have the text inside a longer one, or descend from a tagged job through a unique job. "
-        "Look at them with pgjobs_show, and erase this person's with --argument or a longer "
-        "--text. If the rest are other people's, you are done."
+        "have the text inside a longer one, have the value in an object's id, or descend from a "
+        "tagged job through a unique job. Look at the jobs with pgjobs_show, and erase this "
+        "person's with another --argument or a longer --text. If the rest are other people's, "
+        "you are done."
     )
 
 
-def _read_list() -> ErasureList:
+def _read_list(options: dict[str, Any]) -> ErasureList | None:
+    confirmed = options["confirm_line"]
+    if "-" not in options["text"]:
+        if confirmed:
+            raise CommandError("--confirm-line needs a list. Pass one with --text -.")
+        return None
     prompt = "Texts to erase, one per line. End with an empty line:"
     lines = read_lines(prompt, until_empty_line=True)
-    return parse_erasure_list(lines, is_typed=sys.stdin.isatty())
-
-
-def _match_lines(persons: dict[int, Person], aliases: list[str]) -> dict[int, set[Any]]:
-    matches: dict[int, set[Any]] = {number: set() for number in persons}
-    for alias in aliases if persons else ():
-        with on_shard(alias):
-            for number, found in zip(persons, find_matches([*persons.values()]), strict=True):
-                matches[number] |= found
-    return matches
-
-
-def _require_one_column(unmatched: dict[int, Person], aliases: list[str]) -> None:
-    """Refuse a line that matches nothing only because it has more than an address."""
-    addresses = {
-        number: Person(text=found[0])
-        for number, one in unmatched.items()
-        if (found := ADDRESS.search(one.text or "")) and found[0] != one.text
-    }
-    for number, matches in _match_lines(addresses, aliases).items():
-        if matches:
-            raise refuse_columns(number)
+    return parse_erasure_list(lines, is_typed=sys.stdin.isatty(), confirmed=confirmed)
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
@@ -233,7 +217,8 @@ def _find_misspellings(persons: list[Person]) -> Iterator[str]:
     known |= {name for job in registry for name in parameters_of(job.name)}
     for person in persons:
         for name in person.arguments.keys() - known:
-            if close := nearest(name, known):
+            # It may be the field of a typed argument.
+            if (close := nearest(name, known)) and not preview(person).jobs:
                 yield f"No job declares the argument {name!r}. Did you mean {close!r}?"
         if (tag := person.tag) and tag != tag.lower() and not preview(person).jobs:
             kind, colon, value = tag.partition(":")
@@ -302,61 +287,3 @@ def argument(value: str | tuple[str, Any] | Mapping[str, Any]) -> dict[str, Any]
     if not (name.strip() and equals):
         raise ArgumentTypeError(f"must be NAME=VALUE, such as customer_id=42, not {value!r}")
     return {name.strip(): text}
-
-
-# Read a list of texts to erase, as people type it and as spreadsheets save it.
-#
-# Messages name lines by their numbers, which keeps personal data out of logs.
-
-
-class ErasureList(NamedTuple):
-    """The numbered lines: texts, headings and placeholders, and the texts above a heading."""
-
-    persons: dict[int, Person]
-    skipped: list[int]
-    titles: list[int]
-
-
-def parse_erasure_list(lines: list[str], *, is_typed: bool) -> ErasureList:
-    """Parse the lines. A list that ``is_typed`` has no title, and is confirmed at the terminal.
-
-    Raises:
-        CommandError: the list is empty, has several columns, or has an invalid text.
-    """
-    persons: dict[int, Person] = {}
-    skipped: list[int] = []
-    titles: list[int] | None = [] if is_typed else None
-    for number, line in enumerate(lines, 1):
-        if not (cells := _cells_of(line)):
-            continue
-        if len(cells) > 1 and any(map(_HEADING.fullmatch, cells)):
-            raise refuse_columns(number)
-        text = cells[0] if len(cells) == 1 else line.strip()
-        if titles is None and _HEADING.fullmatch(text):
-            titles = [above for above, one in persons.items() if "@" not in str(one.text)]
-        if _HEADING.fullmatch(text) or _PLACEHOLDER.fullmatch(text):
-            skipped.append(number)
-            continue
-        try:
-            persons[number] = Person(text=text)
-        except OperationError as error:
-            raise CommandError(f"Line {number}: {error}") from None
-    if len(persons) == len(titles or ()):
-        raise CommandError("Standard input has no text to erase.")
-    return ErasureList(persons, skipped, titles or [])
-
-
-def refuse_columns(number: int) -> CommandError:
-    """Return the error for a line with more than one value."""
-    return CommandError(
-        f"Line {number} has several values. Nothing was changed. Save only the column to erase."
-    )
-
-
-def _cells_of(line: str) -> list[str]:
-    cells = [line]
-    for delimiter in ",;\t":
-        with suppress(csv.Error):
-            if len(cells) == 1:
-                cells = next(csv.reader([line.strip()], delimiter=delimiter, strict=True))
-    return [cell.strip() for cell in cells if cell.strip()]

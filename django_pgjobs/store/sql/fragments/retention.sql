@@ -43,8 +43,9 @@ FOR UPDATE SKIP LOCKED
 (@value ~* %(text)s::text)
 
 -- json_mentions(value): the same for the values and keys in jsonb. The first condition only saves time.
+-- It can't judge a value with a backslash, chr(92), because the cast has escaped that value once more.
 (
-    @value::text ~* %(text)s::text
+    (@value::text ~* %(text)s::text OR strpos(@value::text, chr(92)) > 0)
     AND EXISTS (
         SELECT
         FROM jsonb_path_query(@value, 'strict $.**') AS part (item)

@@ -1,0 +1,113 @@
+"""Read a list of texts to erase, as people type it and as spreadsheets save it.
+
+Messages name lines by their numbers, which keeps personal data out of logs.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from django.core.management.base import CommandError
+
+from ..administration.operations.erasure import Person
+from ..exceptions import OperationError
+
+#: What exports and people write in an empty cell.
+_PLACEHOLDER: Final = re.compile(
+    r"[\W_0]*(?:null|none|nil|nan|n/?a|\\N|blank|empty|unknown|undefined|tbd)?[\W_]*", re.I
+)
+
+_HEADING: Final = re.compile(
+    r"(?:(?:account|add?resse?|client|contact|customer|e?[ -]?mail|employee|first|full|iban|id"
+    r"|last|login|member|mobile|name|number|person|phone|recipient|surname|text|user|uuid|value)"
+    r"s?[\s_:-]*){1,4}",
+    re.I,
+)
+
+
+class ErasureList(NamedTuple):
+    """The lines of a list, by number.
+
+    Attributes:
+        persons: all texts, including the titles.
+        skipped: headings and placeholders.
+        titles: the texts above a heading.
+        confirmed: the texts that the operator has declared to be a person's.
+    """
+
+    persons: dict[int, Person]
+    skipped: list[int]
+    titles: list[int]
+    confirmed: Collection[int] = ()
+
+    @property
+    def entries(self) -> dict[int, Person]:
+        """The lines to erase."""
+        return {key: person for key, person in self.persons.items() if key not in self.titles}
+
+
+def parse_erasure_list(
+    lines: list[str], *, is_typed: bool, confirmed: Collection[int] = ()
+) -> ErasureList:
+    """Parse the lines. A list that ``is_typed`` has no title, and is confirmed at the terminal.
+
+    Raises:
+        CommandError: the list is empty, has several columns, has an invalid text, or lacks a
+            confirmed line.
+    """
+    texts = dict(_read_column(lines))
+    if missing := set(confirmed).difference(texts):
+        raise CommandError(f"--confirm-line: the list has no text on line {min(missing)}.")
+    unconfirmed = {number: text for number, text in texts.items() if number not in confirmed}
+    headings = [number for number, text in unconfirmed.items() if _HEADING.fullmatch(text)]
+    placeholders = [number for number, text in unconfirmed.items() if _PLACEHOLDER.fullmatch(text)]
+    skipped = sorted(headings + placeholders)
+    persons = {
+        number: _person_of(number, texts[number]) for number in texts if number not in skipped
+    }
+    titles = []
+    if headings and not is_typed:
+        above = [number for number in persons if number < headings[0]]
+        titles = [number for number in above if number in unconfirmed and "@" not in texts[number]]
+    if len(persons) == len(titles):
+        raise CommandError("Standard input has no text to erase.")
+    return ErasureList(persons, skipped, titles, confirmed)
+
+
+def refuse_columns(number: int) -> CommandError:
+    """Return the error for a line with more than one value."""
+    return CommandError(
+        f"Line {number} has several values. Nothing was changed. Save only the column to erase."
+    )
+
+
+def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
+    """Yield the number and the text of each line that isn't empty."""
+    for number, line in enumerate(lines, 1):
+        cells = _cells_of(line)
+        if len(cells) == 1:
+            yield number, cells[0]
+        elif any(map(_HEADING.fullmatch, cells)):
+            raise refuse_columns(number)
+        elif cells:
+            yield number, line.strip()
+
+
+def _person_of(number: int, text: str) -> Person:
+    try:
+        return Person(text=text)
+    except OperationError as error:
+        raise CommandError(f"Line {number}: {error}") from None
+
+
+def _cells_of(line: str) -> list[str]:
+    cells = [line]
+    for delimiter in ",;\t":
+        with suppress(csv.Error):
+            if len(cells) == 1:
+                cells = next(csv.reader([line.strip()], delimiter=delimiter, strict=True))
+    return [cell.strip() for cell in cells if cell.strip()]

@@ -1,0 +1,162 @@
+"""Stop an erasure if a line of its list may be a heading, a title or a total.
+
+No list of words has every heading in every language, so a line is judged by what it selects.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from functools import cached_property
+from typing import Final
+from unicodedata import normalize
+
+from django.core.management.base import CommandError
+
+from ..administration.operations.erasure import Person, find_matches, find_selected
+from ..administration.privacy.addressees import find_addressees
+from ..administration.privacy.task_search import RESULT
+from ..administration.privacy.texts import ADDRESS, Subject
+from ..conf import first_shard, get_settings
+from ..shards import on_shard
+from .erasure_list import ErasureList, refuse_columns
+
+#: A word with a digit, a phone number or an IBAN.
+_ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
+_DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:\d\d?[./-]){1,2}(?:19|20)\d\d")
+
+#: A shard's alias, and something on that shard.
+Match = tuple[str, Subject]
+
+
+class ListReview:
+    """What each line of a list matches. Each check raises CommandError if it fails.
+
+    Args:
+        others: the persons that the command's other options name.
+        aliases: the shards to search.
+    """
+
+    def __init__(self, listed: ErasureList, others: list[Person], aliases: list[str]) -> None:
+        self._listed = listed
+        self._others = others
+        self._aliases = aliases
+        self.matches = self._match(listed.persons)
+        self.unmatched = [number for number in listed.entries if not self.matches[number]]
+
+    def check_titles(self) -> None:
+        """Refuse a line above the heading, if skipping it changes what is erased."""
+        selected = self._matches_of(self._listed.entries)
+        for number in self._listed.titles:
+            if extra := self.matches[number] - selected:
+                problem = f"is above the heading, but only it matches {len(extra):,} jobs"
+                raise _refuse({number: problem})
+
+    def check_columns(self) -> None:
+        """Refuse a line that matches nothing only because it has more than an address."""
+        addresses = {}
+        for number in self.unmatched:
+            text = self._listed.persons[number].text or ""
+            if (found := ADDRESS.search(text)) and found[0] != text:
+                addresses[number] = Person(text=found[0])
+        for number, matches in self._match(addresses).items():
+            if matches:
+                raise refuse_columns(number)
+
+    def check_entries(self) -> None:
+        """Refuse the lines that are unlike the others, and may select other people's jobs."""
+        problems = {}
+        for number, extra in self._find_extra(_find_non_ids(self._listed)).items():
+            problems[number] = f"is not an address or an id, but adds {len(extra):,} matches"
+        for number, extra in self._find_extra(_find_non_addresses(self._listed)).items():
+            if self._has_several_addressees(extra):
+                problems[number] = (
+                    f"is not an address, and adds {len(extra):,} matches with several addresses "
+                    "that are not on the list"
+                )
+        if problems:
+            raise _refuse(problems)
+
+    def _find_extra(self, numbers: list[int]) -> dict[int, set[Match]]:
+        """Return what each of these lines adds to the rest of the erasure, if anything."""
+        # A title and a heading may match the same jobs, so they can't vouch for each other.
+        certain = self._matches_of(self._listed.entries.keys() - numbers)
+        added = {}
+        for number in numbers:
+            extra = self.matches[number] - certain
+            if extra and not extra <= self._selected_by_options:
+                added[number] = extra - self._selected_by_options
+        return added
+
+    @cached_property
+    def _selected_by_options(self) -> set[Match]:
+        selected: set[Match] = set()
+        for alias in self._aliases if self._others else ():
+            with on_shard(alias):
+                selected.update((alias, subject) for subject in find_selected(self._others))
+        return selected
+
+    def _has_several_addressees(self, matches: set[Match]) -> bool:
+        addresses = set()
+        for alias in self._aliases:
+            subjects = [subject for shard, subject in matches if shard == alias]
+            with on_shard(alias):
+                for address in find_addressees(subjects):
+                    addresses.add(address)
+                    if len(addresses) > 1:
+                        return True
+        return False
+
+    def _matches_of(self, numbers: Iterable[int]) -> set[Match]:
+        return {match for number in numbers for match in self.matches[number]}
+
+    def _match(self, persons: dict[int, Person]) -> dict[int, set[Match]]:
+        matches: dict[int, set[Match]] = {number: set() for number in persons}
+        for alias in self._aliases if persons else ():
+            with on_shard(alias):
+                found = find_matches(list(persons.values()))
+            for number, subjects in zip(persons, found, strict=True):
+                for kind, key in subjects:
+                    # The search of every shard finds the same Celery results.
+                    shard = first_shard() if kind == RESULT else alias
+                    matches[number].add((shard, (kind, key)))
+        return matches
+
+
+def find_lines_to_check(listed: ErasureList) -> list[int]:
+    """Return the lines that may be erased only after ``check_entries``."""
+    return sorted({*_find_non_addresses(listed), *_find_non_ids(listed)})
+
+
+def _find_non_addresses(listed: ErasureList) -> list[int]:
+    return _find_unlike(listed, _is_address)
+
+
+def _find_non_ids(listed: ErasureList) -> list[int]:
+    return _find_unlike(listed, _is_address_or_id) if get_settings().strict_erasure_lists else []
+
+
+def _find_unlike(listed: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
+    """Return the unconfirmed lines that fail a test, provided that any line passes it."""
+    entries = listed.entries
+    unlike = [number for number, person in entries.items() if not is_usual(person.text or "")]
+    if len(unlike) == len(entries):
+        return []
+    return [number for number in unlike if number not in listed.confirmed]
+
+
+def _is_address(text: str) -> bool:
+    return bool(ADDRESS.search(normalize("NFC", text)))
+
+
+def _is_address_or_id(text: str) -> bool:
+    return _is_address(text) or bool(_ID.fullmatch(text) and not _DATE.fullmatch(text))
+
+
+def _refuse(problems: dict[int, str]) -> CommandError:
+    numbers = sorted(problems)
+    sentences = " ".join(f"Line {number} {problems[number]}." for number in numbers)
+    return CommandError(
+        f"{sentences} Nothing was changed. Remove a heading, a title or a total from the list. "
+        f"Confirm a line that names a person, as in --confirm-line {numbers[0]}."
+    )
