@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker import capacity
 from tests.factories import pending_job
 
 
@@ -13,9 +12,8 @@ def index(jobs): ...
 
 
 @pytest.fixture
-def worker(new_worker, monkeypatch):
+def worker(new_worker):
     """Return a worker with four slots, whose recent jobs were fast."""
-    monkeypatch.setattr(capacity, "monotonic", lambda: 0.0)
     worker = new_worker(prefetch=True, fair=False)
     worker._capacity.loads["threads"].run_time.note(0.0001)
     learn(worker, "mail", 0.0001)

@@ -2,24 +2,30 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import sys
 from contextlib import ExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
-from django_pgjobs import Limit
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.store import execute
 from django_pgjobs.store.finish import Success
-from django_pgjobs.worker import capacity
-from django_pgjobs.worker.claim import bypass, queue_order
 from django_pgjobs.worker.worker import Worker, WorkerOptions
+from tests.factories import pending_job
+
+#: The code that claims and finishes. Pools and deadlines keep the real time, for their threads.
+ON_THE_CLOCK = tuple(
+    f"django_pgjobs.worker.{name}"
+    for name in ("attempts", "capacity", "claim", "declarations", "finish", "unblocker")
+)
 
 
-def noop(): ...
+@dataclass
+class Clock:
+    now: float = 1000.0
 
 
 def options_of(*, fair=True, prefetch=False, **options):
@@ -29,72 +35,84 @@ def options_of(*, fair=True, prefetch=False, **options):
 
 
 class SteppedWorker(Worker):
-    """Four threads and one process. The test runs the claimer and the clock, and ends the jobs."""
+    """It never sleeps and runs no handler: a job stays in flight until the test finishes it."""
 
-    def __init__(self, *, has_processes=False, spare=False, **options):
-        registry = Registry()
-        jobs = {"backfill": {}, "mail": {}, "limited": {"limits": (Limit("one", at_a_time=1),)}}
-        if has_processes:
-            jobs["resize"] = {"pool": "processes"}
-        for name, declared in jobs.items():
-            registry.add(JobDefinition(name=name, function=noop, **declared))
-        options = options_of(is_concurrency_default=spare, **options)
+    def __init__(self, options, registry, clock):
         super().__init__(options, registry, random=Random(1))
         (self.feed,) = self._feeds
-        self.now = 1000.0
-        self.started, self.express = [], []
+        self.feed.in_flight.wait_for = self._wait_for
+        self.feed.in_flight.times_out = self._times_out
+        self.clock = clock
+        self.wake_at = clock.now
+        #: The first attempt of each handler call.
+        self.calls = []
+        #: The timeout of each of the claimer's waits.
+        self.waits = []
 
     def _submit(self, attempts):
-        self.started += [attempt.job for attempt in attempts]
-        self.express += [attempt.job.id for attempt in attempts if attempt.is_express]
+        self.calls += attempts
 
-    def times_out(self, condition, *, timeout):
+    def _wait_for(self, condition, *, timeout):
+        self.waits.append(timeout)
+        self.wake_at = self.clock.now if condition() else self.clock.now + timeout
+        return condition()
+
+    def _times_out(self, condition, *, timeout):
         if condition():
             return False
-        self.now += timeout
+        self.clock.now += timeout
         return True
 
-    def claim(self, steps=4):
-        """Return the names of the jobs that start."""
-        before = len(self.started)
+    def claim(self, steps=1):
+        """Return the first attempt of each handler call that the steps start."""
+        before = len(self.calls)
         for _ in range(steps):
             self.feed.claimer.take_step()
-        return [job.job_name for job in self.started[before:]]
+        return self.calls[before:]
 
-    def finish(self, name=None, seconds=None, pause=1):
-        """End the oldest attempt, and return the names of the jobs that start then."""
-        attempt = next(a for a in self.feed.in_flight.all() if name in {None, a.job.job_name})
+    def finish(self, attempt, outcome=None, *, seconds=1.0):
         attempt.seconds = seconds
-        self.feed.finisher.submit(attempt, Success(*attempt.key, None))
+        self.feed.finisher.submit(attempt, outcome or Success(*attempt.key, None))
         self.feed.finisher.take_step()
-        self.now += pause
-        return self.claim(2)
 
-    def learn(self, **seconds):
-        """Make the worker know the run times of some names, and prefetch for the fastest."""
-        load = self._capacity.loads["threads"]
-        load.times.note(seconds.items())
-        load.run_time.seconds = min(seconds.values())
+    def run_job(self):
+        (attempt,) = self.claim()
+        self.finish(attempt, seconds=None)
 
-    def count(self, field="job_name"):
-        return Counter(getattr(attempt.job, field) for attempt in self.feed.in_flight.all())
+    def run(self, seconds=0.05):
+        """Let time pass, with a step whenever the claimer wakes. Return the statements sent."""
+        end = self.clock.now + seconds
+        in_flight = self.feed.in_flight
+        with patch.object(execute, "statement", wraps=execute.statement) as statement:
+            while (wake_at := self.clock.now if in_flight._is_woken else self.wake_at) <= end:
+                self.clock.now = max(self.clock.now, wake_at)
+                in_flight._is_woken = False
+                self.feed.claimer.take_step()
+        self.clock.now = max(self.clock.now, end)
+        return [call.args[0].partition("/")[2] for call in statement.call_args_list]
+
+    def notify(self, queue="default", **fields):
+        job = pending_job(queue_name=queue, **fields)
+        self.feed.claimer.note_notified(queue)
+        return job
+
+    def has(self, job):
+        return any(attempt.job.id == job.id for attempt in self.feed.in_flight.all())
 
 
 @pytest.fixture
-def new_worker(connection, monkeypatch):
-    """Return a function that makes a worker, and lets it claim what it can."""
+def stepped_worker(tables, monkeypatch):
+    """Return a function that makes a worker. All workers of a test share one clock."""
+    clock = Clock()
+    for name, module in list(sys.modules.items()):
+        if name.startswith(ON_THE_CLOCK) and hasattr(module, "monotonic"):
+            monkeypatch.setattr(module, "monotonic", lambda: clock.now)
     with ExitStack() as stack:
 
-        def new_worker(**options):
-            worker = SteppedWorker(**options)
-            feed = worker.feed
-            monkeypatch.setattr(feed.in_flight, "wait_for", lambda holds, timeout: holds())
-            monkeypatch.setattr(feed.in_flight, "times_out", worker.times_out)
-            for module in (bypass, capacity, queue_order):
-                monkeypatch.setattr(module, "monotonic", lambda: worker.now)
-            stack.callback(feed.claimer._session.close)
-            stack.callback(feed.finisher._session.close)
-            worker.claim()
+        def stepped_worker(options, registry, worker_class=SteppedWorker):
+            worker = worker_class(options, registry, clock)
+            for service in (worker.feed.claimer, worker.feed.finisher, worker.feed.heartbeat):
+                stack.callback(service._session.close)
             return worker
 
-        yield new_worker
+        yield stepped_worker

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
 from datetime import timedelta
 from math import inf
-from random import Random
 
 import pytest
 
@@ -15,8 +13,6 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import ActiveJob, JobAttempt, JobWorker
 from django_pgjobs.schema.gate_names import EXHAUSTED
 from django_pgjobs.states import SUSPECT_AFTER, Outcome
-from django_pgjobs.store.finish import Success
-from django_pgjobs.worker.worker import Worker
 from tests import factories
 from tests.factories import pending_job, pending_jobs
 from tests.producer.notifications import listen
@@ -24,52 +20,23 @@ from tests.store import calls, rows
 from tests.store.rows import HOUR, select
 from tests.worker.counts import totals
 from tests.worker.finishing import ending_of
-from tests.worker.stepped import options_of
+from tests.worker.stepped import options_of, stepped_worker
 from tests.worker.turns import registry_of
 
-__all__ = ["listen"]
+__all__ = ["listen", "stepped_worker"]
 
 
 ONE = (Limit("bank", at_a_time=1),)
 
 
-class ManualWorker(Worker):
-    """Four slots and no threads. The test takes the steps, and decides the outcomes."""
-
-    def __init__(self, options, registry):
-        super().__init__(options, registry, random=Random(1))
-        (self.feed,) = self._feeds
-        self.calls = []
-
-    def _submit(self, attempts):
-        self.calls += attempts
-
-    def claim(self):
-        """Return the first attempt of each handler call that one step starts."""
-        self.calls = []
-        self.feed.claimer.take_step()
-        return self.calls
-
-    def finish(self, attempt, outcome=None):
-        attempt.seconds = 1.0
-        self.feed.finisher.submit(attempt, outcome or Success(*attempt.key, None))
-        self.feed.finisher.take_step()
-
-
 @pytest.fixture
-def new_worker(tables, monkeypatch):
-    """Return a function that makes a worker that never waits."""
-    with ExitStack() as stack:
+def new_worker(stepped_worker):
+    """Return a function that makes a worker with four slots."""
 
-        def new_worker(registry=None, **options):
-            worker = ManualWorker(options_of(fair=False, **options), registry or registry_of())
-            feed = worker.feed
-            monkeypatch.setattr(feed.in_flight, "wait_for", lambda holds, timeout: holds())
-            for service in (feed.claimer, feed.finisher, feed.heartbeat):
-                stack.callback(service._session.close)
-            return worker
+    def new_worker(registry=None, **options):
+        return stepped_worker(options_of(fair=False, **options), registry or registry_of())
 
-        yield new_worker
+    return new_worker
 
 
 def chunked_registry():
@@ -123,12 +90,12 @@ class TestClaims:
 
         assert worker.feed.admission.find_slow(calls.claim_jobs(connection).jobs) == []
 
-    def test_a_full_worker_makes_due_jobs_pending(self, new_worker, monkeypatch):
+    def test_a_full_worker_makes_due_jobs_pending(self, new_worker):
         worker = new_worker(concurrency=1)
         pending_job()
         worker.claim()
         due = factories.scheduled_job(due_in=-HOUR)
-        monkeypatch.setattr("django_pgjobs.worker.claim.finder.monotonic", lambda: 1e12)
+        worker.clock.now += HOUR.total_seconds()
 
         assert worker.claim() == []
         assert rows.pending_ids() == [due.id]
@@ -155,19 +122,17 @@ class TestClaims:
         assert select("status, claims", "jobs_active") == [("running", 1)]
 
     def test_a_job_that_waits_for_a_process_is_withdrawn_if_its_limit_is_exhausted(
-        self, new_worker, monkeypatch
+        self, new_worker
     ):
-        now = 0
-        monkeypatch.setattr("django_pgjobs.worker.claim.chores.monotonic", lambda: now)
         worker = new_worker(registry_of(limits=ONE, pool="processes"))
         pending_job()
         (attempt,) = worker.claim()
-        now += 1
+        worker.clock.now += 1
         worker.claim()
         assert attempt.may_start
 
         rows.add_use(f"{EXHAUSTED}bank", used_at=rows.FUTURE)
-        now += 1
+        worker.clock.now += 1
         worker.claim()
 
         assert not attempt.may_start
@@ -183,16 +148,14 @@ class TestCaps:
         ("seconds", "backlog", "is_offered"), [(0, 0, True), (0, 1, False), (1, 1, True)]
     )
     def test_a_freed_slot_is_offered_to_other_workers_if_unused_or_held_for_long(
-        self, *, new_worker, listen, monkeypatch, seconds, backlog, is_offered
+        self, *, new_worker, listen, seconds, backlog, is_offered
     ):
-        now = 0
-        monkeypatch.setattr("django_pgjobs.worker.claim.caps.monotonic", lambda: now)
         worker = new_worker(queues={"default": 1})
         pending_jobs(backlog)
         worker.finish(*worker.claim())
         notified = listen("a", queue="mail")
         pending_job(queue_name="mail")
-        now += seconds
+        worker.clock.now += seconds
 
         assert len(worker.claim()) == backlog
         assert bool(notified()) is is_offered

@@ -27,9 +27,10 @@ from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job, pending_jobs, server_now
 from tests.fix_database import url_of
-from tests.worker.stepped import SteppedWorker, new_worker, noop, options_of
+from tests.worker.job_mix import mixed_registry, new_worker, noop
+from tests.worker.stepped import options_of, stepped_worker
 
-__all__ = ["new_worker"]
+__all__ = ["new_worker", "stepped_worker"]
 
 
 @pytest.fixture
@@ -157,7 +158,7 @@ def test_later_long_jobs_get_half_the_slots(connection, new_worker):
             a for a in worker.feed.in_flight.all() if a.job.job_name == "mail"
         )
         worker.claim()
-        worker.now += 1
+        worker.clock.now += 1
 
     assert worker.count()["backfill"] == 2
     assert worker.count()["mail"] > 2
@@ -372,7 +373,7 @@ def test_a_cap_holds_when_several_names_get_slots_at_once(new_worker):
     for attempt in worker.feed.in_flight.all():
         worker.feed.finisher.submit(attempt, Success(*attempt.key, None))
     worker.feed.finisher.take_step()
-    worker.now += 1
+    worker.clock.now += 1
 
     assert len(set(worker.claim())) == worker.count().total() == 2
 
@@ -435,7 +436,7 @@ def test_a_concurrency_from_celery_is_a_maximum_too():
 
 
 def test_one_stuck_handler_in_the_spare_thread_does_not_stop_the_worker():
-    worker = SteppedWorker(spare=True)
+    worker = Worker(options_of(is_concurrency_default=True), mixed_registry())
     pools = worker._pools._pools
     pools[SPARE]._abandoned.add(1)
     StuckHandlers(pools, worker.stop, worker.stop)._check(pools[SPARE])
@@ -451,7 +452,9 @@ def count_searches(worker):
     return worker.feed.claimer._session.connection.execute(query).fetchone()[0]
 
 
-def test_a_worker_searches_only_while_it_is_behind(new_worker):
+def test_a_worker_searches_only_while_it_is_behind(new_worker, settings):
+    # A worker that has missed a poll assumes that it is behind.
+    settings.PGJOBS = {"POLL_INTERVAL": timedelta(seconds=30)}
     add("backfill", 5)
     worker = new_worker(spare=True)
     for _ in range(5):
@@ -459,7 +462,7 @@ def test_a_worker_searches_only_while_it_is_behind(new_worker):
     searches = count_searches(worker)
     for _ in range(3):
         add("mail")
-        worker.now += 1
+        worker.clock.now += 1
         worker.feed.claimer.note_notified("default")
         assert worker.claim(1) == ["mail"]
 

@@ -10,11 +10,12 @@ from django_pgjobs.models import ActiveJob
 from tests import factories
 from tests.app.jobs import noop
 from tests.store.calls import claim_jobs, complete
-from tests.worker.stepped import new_worker
+from tests.worker.job_mix import new_worker
+from tests.worker.stepped import stepped_worker
 
 pytestmark = pytest.mark.quick
 
-__all__ = ["new_worker"]
+__all__ = ["new_worker", "stepped_worker"]
 
 
 def test_after_an_error_only_the_jobs_of_a_lost_claim_are_claimed_again(connection, new_worker):

@@ -9,27 +9,27 @@ import pytest
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.worker import attempts
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.factories import pending_job, pending_jobs, server_now
+from tests.worker.job_mix import new_worker
 from tests.worker.prefetching import claim, index, worker
-from tests.worker.stepped import new_worker
+from tests.worker.stepped import stepped_worker
 
-__all__ = ["new_worker", "worker"]
+__all__ = ["new_worker", "stepped_worker", "worker"]
+
 
 HOUR = timedelta(hours=1)
 
 
 @pytest.fixture
-def run_last(worker, monkeypatch):
+def run_last(worker):
     """Return a function that claims behind four jobs, lets time pass, and runs the last call."""
     pending_jobs(4, job_name="mail")
 
     def run_last(after):
-        monkeypatch.setattr(attempts, "monotonic", lambda: 0.0)
         claim(worker)
-        monkeypatch.setattr(attempts, "monotonic", after.total_seconds)
+        worker.clock.now += after.total_seconds()
         registry = worker.feed.admission.declared.registry
         execution = Execution(registry=registry, watch=DeadlineWatch(), grace=HOUR)
         execution.run(worker.feed.in_flight.all()[-1].together[0])

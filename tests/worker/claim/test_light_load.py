@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
 from dataclasses import replace
 from datetime import timedelta
 
@@ -16,83 +15,39 @@ from django_pgjobs.store import execute
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending
 from django_pgjobs.store.sql import statement
-from django_pgjobs.worker import unblocker
-from django_pgjobs.worker.claim import chores, claimer, finder, idleness, queue_order
-from django_pgjobs.worker.finish import tally
-from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests import factories
 from tests.store.calls import claim_jobs_of_tenant
 from tests.worker.claims import configure
+from tests.worker.options import worker_options
+from tests.worker.stepped import stepped_worker
 from tests.worker.turns import registry_of
+
+__all__ = ["stepped_worker"]
 
 CLAIM, POLL = "claim_jobs_of_tenant", "poll_queues"
 
 
-class IdleWorker:
-    """A claimer on a simulated clock. The jobs that it claims stay in flight."""
+@pytest.fixture
+def new_worker(stepped_worker, monkeypatch):
+    """Return a function that makes a worker which has served each queue, and has just polled."""
 
-    def __init__(self, queues, listen, registry=None, concurrency=50):
-        options = WorkerOptions(
+    def new_worker(queues=("default", "mail"), *, listen=True, registry=None, concurrency=50):
+        options = worker_options(
             queues=dict.fromkeys(queues, 1),
-            is_strict=False,
             concurrency=concurrency,
-            async_concurrency=1,
             settings=replace(get_settings(), poll_interval=timedelta(seconds=1), listen=listen),
         )
-        (self.feed,) = Worker(options, registry or registry_of())._feeds
-        self.now = self.wake_at = 1000.0
-        self.sent = []
+        worker = stepped_worker(options, registry or registry_of())
+        monkeypatch.setattr(Session, "round_trip", 0.0)
+        worker.feed.heartbeat.beat()
+        for queue in queues:
+            factories.pending_job(queue_name=queue)
+        worker.run(0.1)
+        worker.clock.now += 1.9
+        worker.run(0)
+        return worker
 
-    def record(self, name):
-        self.sent.append(name.partition("/")[2])
-        return statement(name)
-
-    def wait_for(self, condition, *, timeout):
-        self.wake_at = self.now if condition() else self.now + timeout
-        return condition()
-
-    def run(self, seconds=0.05):
-        """Let time pass, and return the statements that were sent."""
-        self.sent, end, in_flight = [], self.now + seconds, self.feed.in_flight
-        while (wake_at := self.now if in_flight._is_woken else self.wake_at) <= end:
-            self.now, in_flight._is_woken = wake_at, False
-            self.feed.claimer.take_step()
-        self.now = end
-        return self.sent
-
-    def notify(self, queue="default", **fields):
-        job = factories.pending_job(queue_name=queue, **fields)
-        self.feed.claimer.note_notified(queue)
-        return job
-
-    def has(self, job):
-        return any(attempt.job.id == job.id for attempt in self.feed.in_flight.all())
-
-
-@pytest.fixture
-def new_worker(tables, monkeypatch):
-    """Return a function that makes a worker which has served each queue, and has just polled."""
-    with ExitStack() as stack:
-
-        def new_worker(queues=("default", "mail"), *, listen=True, **options):
-            for module in (chores, claimer, finder, idleness, queue_order, tally, unblocker):
-                monkeypatch.setattr(module, "monotonic", lambda: worker.now if worker else 0.0)
-            worker = None
-            worker = IdleWorker(queues, listen, **options)
-            monkeypatch.setattr(Session, "round_trip", 0.0)
-            monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
-            monkeypatch.setattr(execute, "statement", worker.record)
-            for thread in (worker.feed.claimer, worker.feed.finisher, worker.feed.heartbeat):
-                stack.callback(thread._session.close)
-            worker.feed.heartbeat.beat()
-            for queue in queues:
-                factories.pending_job(queue_name=queue)
-            worker.run(0.1)
-            worker.now = worker.wake_at = 1002.0
-            worker.run(0)
-            return worker
-
-        yield new_worker
+    return new_worker
 
 
 @pytest.mark.parametrize("queues", ["abc", "a", "abcdefg"])
@@ -130,7 +85,6 @@ def test_a_slot_that_becomes_free_during_a_claim_is_filled(new_worker, monkeypat
             worker.feed.in_flight.remove(worker.feed.in_flight.all())
         return statement(name)
 
-    monkeypatch.setattr(Worker, "_submit", lambda self, attempts: None)
     registry = registry_of()
     registry.add(JobDefinition(name="fetch", function=fetch, queue="async"))
     # Such a worker has no bypass, which would find the job too.
@@ -214,7 +168,7 @@ def test_a_listener_that_reconnects_has_all_queues_checked(new_worker):
 def test_back_to_back_handoffs_do_not_hide_another_queue(new_worker, listen, seconds):
     worker = new_worker(listen=listen)
     unannounced = factories.pending_job(queue_name="mail")
-    worker.now += seconds
+    worker.clock.now += seconds
 
     for _ in range(4):
         factories.pending_job()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, closing
+from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
 
@@ -16,15 +16,15 @@ from django_pgjobs import Limit
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.sessions import Session, SessionOptions
-from django_pgjobs.store.finish import Success
-from django_pgjobs.worker import unblocker
-from django_pgjobs.worker.claim import bypass, chores, claimer, finder, idleness, queue_order
-from django_pgjobs.worker.finish import tally
+from django_pgjobs.worker.claim import bypass
 from django_pgjobs.worker.run.atomic import run_atomically
-from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests.app.jobs import noop
 from tests.fix_database import url_of
+from tests.worker.options import worker_options
+from tests.worker.stepped import stepped_worker
 from tests.worker.turns import registry_of
+
+__all__ = ["stepped_worker"]
 
 
 @pytest.fixture
@@ -38,56 +38,23 @@ def distance(connection, monkeypatch):
         wrapper.close()
 
 
-class SteppedWorker:
-    """A worker with three queues, whose threads and clock the test advances."""
+@pytest.fixture
+def new_worker(distance, stepped_worker, monkeypatch):
+    """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
+    # Don't count the search for other job names. Its tests are in test_bypass.py.
+    monkeypatch.setattr(bypass, "SEARCH_EVERY", 3600.0)
 
-    def __init__(self, *, is_strict=False, **job):
-        options = WorkerOptions(
+    def new_worker(latency=0.0, *, is_strict=False, **job):
+        options = worker_options(
             queues=dict.fromkeys(["first", "second", "default"], 1),
             is_strict=is_strict,
             concurrency=10,
-            async_concurrency=1,
             settings=replace(get_settings(), poll_interval=timedelta(seconds=1)),
         )
-        (self.feed,) = Worker(options, registry_of(**job))._feeds
-        self.now = 1000.0
-        self.waits = []
+        monkeypatch.setattr(Session, "round_trip", latency)
+        return stepped_worker(options, registry_of(**job))
 
-    def wait_for(self, condition, *, timeout):
-        self.waits.append(timeout)
-        return condition()
-
-    def claim(self):
-        self.feed.claimer.take_step()
-        (attempt,) = self.feed.in_flight.all()
-        return attempt
-
-    def finish(self, attempt, outcome=None):
-        self.feed.finisher.submit(attempt, outcome or Success(*attempt.key, None))
-        self.feed.finisher.take_step()
-
-    def run_job(self):
-        self.finish(self.claim())
-
-
-@pytest.fixture
-def new_worker(distance, monkeypatch):
-    """Return a function that makes a worker for which a round trip takes ``latency`` seconds."""
-    # The search for other job names goes by the real clock. Its tests are in test_bypass.py.
-    monkeypatch.setattr(bypass, "SEARCH_EVERY", 3600.0)
-    with ExitStack() as stack:
-
-        def new_worker(latency=0.0, **options):
-            worker = SteppedWorker(**options)
-            monkeypatch.setattr(Session, "round_trip", latency)
-            monkeypatch.setattr(worker.feed.in_flight, "wait_for", worker.wait_for)
-            for module in (chores, claimer, finder, idleness, queue_order, tally, unblocker):
-                monkeypatch.setattr(module, "monotonic", lambda: worker.now)
-            stack.callback(worker.feed.claimer._session.close)
-            stack.callback(worker.feed.finisher._session.close)
-            return worker
-
-        yield new_worker
+    return new_worker
 
 
 def trips_of(distance, call, *, after=0):
@@ -125,7 +92,7 @@ def test_an_atomic_job_with_one_query_takes_four_round_trips(distance, new_worke
     noop.enqueue()
     monkeypatch.setattr(connections["default"], "pgjobs_is_watched", True, raising=False)
     worker = new_worker()
-    attempt = worker.claim()
+    (attempt,) = worker.claim()
     assert worker.feed.finisher._session.connection
 
     def run():
@@ -154,7 +121,7 @@ def test_the_next_job_is_pending_before_the_slot_is_free(new_worker, monkeypatch
 def test_a_failure_to_unblock_still_frees_the_slot(new_worker, connection):
     enqueue(group="one")
     worker = new_worker()
-    attempt = worker.claim()
+    (attempt,) = worker.claim()
 
     with connection.transaction():
         connection.execute("LOCK job_places IN SHARE MODE")
@@ -181,7 +148,7 @@ def test_a_distant_worker_checks_for_other_jobs_less_often(
     worker = new_worker(**options)
 
     def trips_after(seconds):
-        worker.now += seconds
+        worker.clock.now += seconds
         noop.enqueue()
         return trips_of(distance, worker.run_job)
 
@@ -198,7 +165,7 @@ def test_a_distant_worker_stages_a_job_that_it_knows_to_be_due(new_worker):
     due = ActiveJob.objects.get().scheduled_at
     stager.stage(due - timedelta(seconds=0.2))
 
-    worker.now += 0.3
+    worker.clock.now += 0.3
     stager.stage_if_due(due)
 
     assert ActiveJob.objects.get().status == "pending"
@@ -209,7 +176,7 @@ def test_a_distant_claimer_waits_for_a_handoff_instead_of_polling(new_worker):
     worker = new_worker(latency=0.04)
     worker.run_job()
 
-    worker.claim()
+    (_,) = worker.claim()
 
     assert worker.waits[-1] == 8 * 0.04
 

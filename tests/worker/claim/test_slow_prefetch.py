@@ -8,10 +8,11 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.models import ActiveJob
 from tests.factories import pending_job, pending_jobs
 from tests.producer.notifications import add_worker
+from tests.worker.job_mix import new_worker
 from tests.worker.prefetching import claim, index, learn, worker
-from tests.worker.stepped import new_worker
+from tests.worker.stepped import stepped_worker
 
-__all__ = ["new_worker", "worker"]
+__all__ = ["new_worker", "stepped_worker", "worker"]
 
 
 @pytest.mark.parametrize(("seconds", "kept"), [(None, 4), (60, 4), (0.5, 8), (0.001, 20)])
