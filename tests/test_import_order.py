@@ -41,9 +41,7 @@ def start(run):
 @pytest.mark.parametrize(
     ("signals", "jobs"),
     [
-        pytest.param(
-            "from . import jobs", "from .signals import sent", marks=pytest.mark.essential
-        ),
+        ("from . import jobs", "from .signals import sent"),
         ("import shop.jobs", "from shop import mails"),
     ],
     ids=["direct", "indirect"],
