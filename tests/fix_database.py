@@ -74,6 +74,7 @@ _TABLES = (
     "pgjobs_output",
     "job_hooks",
     "pgjobs_declarations",
+    "pgjobs_environment",
     "queue_config",
     "tenant_config",
     "tenant_holds",

@@ -24,7 +24,7 @@ NAMES = re.findall(
     job_dependencies.wants job_hooks.arguments job_workers.channel job_workers.slots limits.name
     maintenance_leader.name pgjobs_celery_bus.exchange pgjobs_celery_bus.sender
     pgjobs_celery_results.key pgjobs_celery_revocations.key pgjobs_declarations.group_by
-    pgjobs_declarations.key_defaults pgjobs_declarations.unique_by
+    pgjobs_declarations.key_defaults pgjobs_declarations.unique_by pgjobs_environment.name
     django_migrations.app django_migrations.name
     """,
 ) + [column.name for column in COLUMNS if column.is_name]

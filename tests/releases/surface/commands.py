@@ -32,6 +32,7 @@ EXAMPLES = {
     "pgjobs_drain": ["host", "host --undo"],
     "pgjobs_encrypt": [""],
     "pgjobs_sweep": [""],
+    "pgjobs_environment": [""],
     "pgjobs_pause": ["default"],
     "pgjobs_resume": ["default"],
     "pgjobs_enqueue": ["fail --at 1h"],
@@ -43,8 +44,9 @@ EXAMPLES = {
     "pgjobs_erase": ["--tag customer", "--tag customer --dry-run"],
 }
 
-#: Commands that need Celery or several databases, and the dataclass that they print.
+#: Commands that need Celery, several databases or a copy, and the dataclass that they print.
 DATACLASSES = {
+    "pgjobs_adopt_copy": ("", "administration.copies.Adoption"),
     "pgjobs_celery_report": ("tasks[].", "celery.moving.differences.TaskReport"),
     "pgjobs_import_beat": ("[].", "celery.moving.periodic_tasks.ImportedTask"),
     "pgjobs_move_tenant": ("", "administration.tenant_moves.Moved"),
