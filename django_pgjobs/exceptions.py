@@ -26,6 +26,7 @@
     │   ├── PoisonPill
     │   ├── StepError
     │   ├── StorageUnavailable
+    │   ├── TooManyReruns
     │   ├── UndecodablePayload
     │   └── JobTimeout
     ├── EventRefused                   by an outbox target
@@ -220,6 +221,10 @@ class StepError(AttemptError):
 
 class StorageUnavailable(AttemptError):
     """The payload storage failed. The job is requeued without counting the attempt."""
+
+
+class TooManyReruns(AttemptError):
+    """The job has enqueued itself too often in a row, as through ``save()``, and didn't start."""
 
 
 class UndecodablePayload(AttemptError):

@@ -39,7 +39,7 @@ from .guards.unapplied import given_options, warn_if_dropped
 from .handles.enqueued import EnqueuedJob
 from .inserting import insert_jobs
 from .keys.key_order import in_key_order
-from .keys.next_runs import find_own_jobs, may_be_next_run, may_repeat_caller
+from .keys.next_runs import note_origin, resolve_own_keys
 from .keys.unique import enqueue_unique, is_correction, make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
 from .options import EnqueueOptions, aware
@@ -109,8 +109,7 @@ def new_job(
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
     job.given = given_options(options) if job.idempotency_key else None
-    job.may_be_next_run = conf.unique_next_run and may_be_next_run(job, definition, arguments)
-    job.may_repeat_caller = job.idempotency_key is not None and may_repeat_caller(job, definition)
+    note_origin(job, definition, options)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
@@ -252,11 +251,16 @@ def enqueue_or_find(
     note_enqueue()
     hint_if_no_worker()
     connection = connections[get_settings().database]
-    if own := find_own_jobs(connection, prepared):
-        warn_if_absorbed((prepared[index], one.id) for index, one in own.items())
-        others = [job for index, job in enumerate(prepared) if index not in own]
-        rest = iter(enqueue_or_find(others, reservations))
-        return [*(own.get(index) or next(rest) for index in range(len(prepared))), *rest]
+    to_write, absorbed = resolve_own_keys(connection, prepared)
+    handles = _enqueue_within_quotas(connection, to_write, reservations)
+    for index, handle in absorbed.items():
+        handles.insert(index, handle)
+    return handles
+
+
+def _enqueue_within_quotas(
+    connection: BaseDatabaseWrapper, prepared: list[NewJob], reservations: Sequence[NewJob]
+) -> list[EnqueuedJob]:
     if not prepared:
         return enqueue_unique(connection, reservations)
     if get_settings().quotas and not any(map(is_correction, prepared)):

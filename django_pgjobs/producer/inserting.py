@@ -20,7 +20,7 @@ from .gates.links import link_jobs
 from .handles.enqueued import EnqueuedJob, handle_of
 from .keys.former_names import find_renamed, former_gates
 from .keys.key_order import ContendedKeyError
-from .keys.next_runs import as_next_run, is_next_run
+from .keys.next_runs import is_next_run
 from .keys.succession import disown_cancelled
 from .waking import wake_for
 
@@ -72,7 +72,7 @@ def _add_next_run(
     """Insert the caller's next run, if there is one. Return the jobs as written, and handles."""
     for index, job in enumerate(jobs):
         if job.may_be_next_run and is_next_run(connection, job, own_id := enqueued[index].id):
-            (new,) = _insert(connection, [as_next_run(sharing(job), own_id)])
+            (new,) = _insert(connection, [sharing(job)])
             found = handle_of(new.id, job, "found")
             enqueued = [found if one.id == own_id else one for one in enqueued]
             enqueued[index] = new

@@ -41,7 +41,7 @@ from .guards.mistakes import sync_only
 from .guards.unapplied import warn_unapplied
 from .handles.enqueued import Batch, EnqueuedJob, get_job
 from .keys.former_names import aliases_of
-from .keys.next_runs import noting_async_caller
+from .keys.origins import noting_async_caller
 from .keys.throttle import RESERVED
 from .keys.unique import as_callback, is_throttled
 from .options import EnqueueOptions, EnqueueValues, option_for

@@ -14,6 +14,7 @@ from django.conf import settings
 from django.utils import timezone
 from django.utils.functional import Promise
 
+from ..adapters.pickles import unpickled_with_defaults
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..exceptions import InvalidOption
@@ -81,8 +82,10 @@ class EnqueueValues(TypedDict, total=False):
     expires: datetime | Duration | None
     tags: Iterable[str]
     meta: Mapping[str, Any] | None
+    allow_rerun: bool
 
 
+@unpickled_with_defaults
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class EnqueueOptions:
     """The options of one enqueue, as ``using`` takes them.
@@ -114,6 +117,8 @@ class EnqueueOptions:
         expires: cancel the job if it hasn't started by this time, or this long after it was due.
         tags: strings to find the job by.
         meta: your own data, stored with the job and available as ``context.meta``.
+        allow_rerun: if a running job makes this enqueue of its own key, as through ``save()``, it
+            runs again, however often, and even with the same arguments.
 
     Raises:
         InvalidOption: a value is invalid.
@@ -137,6 +142,7 @@ class EnqueueOptions:
     expires: datetime | timedelta | None = None
     tags: tuple[str, ...] = ()
     meta: Mapping[str, Any] | None = None
+    allow_rerun: bool = False
 
     def __post_init__(self) -> None:
         for name in ("delay", "at", "expires"):
@@ -340,6 +346,10 @@ def _key_problems(options: EnqueueOptions) -> list[str]:
         for tag in options.tags
         if not is_text(tag, MAX_KEY_BYTES)
     ]
+    if not isinstance(options.allow_rerun, bool):
+        problems.append(
+            f"allow_rerun must be True or False, not {short_repr(options.allow_rerun)}."
+        )
     if options.meta is not None and not isinstance(options.meta, Mapping):
         problems.append(f"meta must be a dict, not {short_repr(options.meta)}.")
     return problems

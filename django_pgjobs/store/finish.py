@@ -25,6 +25,7 @@ from .execute import (
     run,
 )
 from .expiry import mark_retries
+from .keys import find_next_runs
 from .replacement import hand_over_dependents
 
 
@@ -116,7 +117,7 @@ class EndedJob:
     """A job whose attempt was recorded, with its new status and the attempt's stored outcome.
 
     ``batch_id`` is set if the job is finished and may have dependents: its batch's ID, or its own.
-    ``cancelled_ids`` are the jobs that its cancellation has reached, although it is completed.
+    ``cancelled_ids`` are the jobs that its cancellation has reached after its handler returned.
     """
 
     id: JobId
@@ -215,21 +216,25 @@ def _settle(
             log=success.log,
         )
         zero = timedelta(0)
-        return end_attempts(
+        # The request has missed a next run that was uncommitted at the time.
+        next_runs = list(find_next_runs(connection, [success.id]))
+        cancelled = _cancel_followers(connection, success.id, next_runs)
+        ended = end_attempts(
             connection, [ending], worker_id=worker_id, backoff_base=zero, backoff_cap=zero, now=now
         )
+        return [replace(job, cancelled_ids=cancelled) for job in ended]
     if replacement_id and not success.has_replaced_itself:
         lock_batches(connection, success.id)
         moved = hand_over_dependents(connection, [success.id], has_succeeded=True)
         heirs = [one.successor_id for one in moved]
         return complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=heirs)
-    cancelled = _cancel_followers(connection, success.id) if is_cancelled else []
+    followers = lock_followers(connection, success.id) if is_cancelled else []
+    cancelled = _cancel_followers(connection, success.id, followers)
     ended = complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=[])
     return [replace(job, cancelled_ids=cancelled) for job in ended]
 
 
-def _cancel_followers(connection: Executor, job_id: JobId) -> list[JobId]:
-    ids = lock_followers(connection, job_id)
+def _cancel_followers(connection: Executor, job_id: JobId, ids: list[JobId]) -> list[JobId]:
     reason = f"Not run, because job {job_id} was cancelled, although it went on to complete."
     causes = dict.fromkeys(ids, Cause(id=job_id))
     found = cancel_jobs(connection, ids, reason=reason, causes=causes) if ids else []

@@ -75,6 +75,20 @@ class StoredOptions:
     meta: str | None = field(repr=False)
 
 
+@dataclass(frozen=True, slots=True)
+class OwnJob:
+    """A job whose handler enqueues its key.
+
+    Attributes:
+        is_cancelled: its cancellation was requested, or it was force stopped.
+        enqueued_for: when it was first due, in seconds since 1970, if that is still known.
+    """
+
+    id: JobId
+    is_cancelled: bool
+    enqueued_for: float | None
+
+
 def read_options(connection: Executor, ids: Iterable[JobId]) -> list[StoredOptions]:
     """Return the options of unfinished jobs."""
     return fetch_rows(connection, "keys/read_options", {"ids": bigints(ids)}, StoredOptions)
@@ -150,6 +164,12 @@ def match_keys(connection: Executor, jobs: Sequence[NewJob], ids: list[int]) -> 
     params = {**_keys_and_gates(jobs), "ids": bigints(ids)}
     del params["job_names"]
     return dict(run(connection, "keys/match_keys", params))
+
+
+def read_own_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, OwnJob]:
+    """Return the jobs that ``match_keys`` has found, by id."""
+    rows = fetch_rows(connection, "keys/read_own_jobs", {"ids": bigints(ids)}, OwnJob)
+    return {row.id: row for row in rows}
 
 
 def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:

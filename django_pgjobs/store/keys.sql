@@ -264,6 +264,27 @@ JOIN own ON own.tenant_id = wanted.tenant_id
     AND (own.idempotency_key = wanted.idempotency_key OR own.key_gate = wanted.key_gate)
 
 
+-- keys/read_own_jobs: read what decides whether jobs that are running, or have just finished, get a next run.
+--
+-- ids  bigint[]
+--
+-- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.OwnJob.
+-- Index   jobs_active_pkey, jobs_completed_pkey
+SELECT given.id,
+    job.is_cancelled,
+    -- A retry and a redrive overwrite the time.
+    CASE WHEN job.claims = 1 AND job.generation = 0 THEN extract(epoch FROM job.scheduled_at)::float8 END AS enqueued_for
+FROM unnest(%(ids)s::bigint[]) AS given (id)
+CROSS JOIN LATERAL (
+    SELECT cancel_requested AS is_cancelled, claims, generation, scheduled_at FROM jobs_active WHERE jobs_active.id = given.id
+    UNION ALL
+    SELECT status = 'cancelled', claims, generation, scheduled_at FROM jobs_completed
+    WHERE jobs_completed.id = given.id
+        AND jobs_completed.completed_at >= transaction_timestamp() - interval '1 day'
+    LIMIT 1
+) AS job
+
+
 -- keys/lock_debounced: lock one job for each key that has not started, and that no other session has locked.
 --
 -- tenant_ids        bigint[]

@@ -338,7 +338,7 @@ FROM superseded
 -- ids               bigint[]       locked by the caller, each once
 -- payloads          jsonb[]        of the same length, as all that follow
 -- payload_versions  smallint[]
--- metas             jsonb[]        only `key_order` is used, which describes the payload; null for none
+-- metas             jsonb[]        only `key_order`, `previous_run` and `reruns` are used; null for none
 -- scheduled_at      timestamptz[]  null for the delay from now
 -- delays            interval[]     null for none
 -- expires_at        timestamptz[]  null for expires_in
@@ -353,6 +353,8 @@ FROM superseded
 -- A job with dependencies keeps waiting. New arguments may lead to other gates, so any other blocked job
 -- is unblocked and goes through admission again, and a job whose group changes goes to the end of it.
 --
+-- A next run that anyone else changes is their work too, so it loses its link and its count of reruns.
+--
 -- A debounced job represents the latest change, so it must run after everything committed before that.
 -- It loses its positions, and the caller assigns new ones as for a new job.
 --
@@ -363,7 +365,11 @@ WITH given AS MATERIALIZED (
     SELECT wanted.id,
         wanted.payload,
         wanted.payload_version,
-        wanted.meta -> 'key_order' AS key_order,
+        jsonb_strip_nulls(jsonb_build_object(
+            'key_order', wanted.meta -> 'key_order',
+            'reruns', wanted.meta -> 'reruns',
+            'previous_run', CASE WHEN wanted.meta -> 'previous_run' = job.previous_run THEN job.previous_run END
+        )) AS meta,
         CASE
             WHEN NOT wanted.postpones THEN job.scheduled_at
             WHEN wanted.at_most IS NULL THEN asked.scheduled_at
@@ -416,7 +422,8 @@ WITH given AS MATERIALIZED (
             jobs_active.created_at,
             jobs_active.scheduled_at,
             jobs_active.group_key,
-            jobs_active.held_by
+            jobs_active.held_by,
+            jobs_active.meta -> 'previous_run' AS previous_run
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
         LIMIT 1
@@ -426,10 +433,7 @@ changed AS (
     UPDATE jobs_active AS job
     SET payload = given.payload,
         payload_version = given.payload_version,
-        meta = CASE
-            WHEN given.key_order IS NULL THEN nullif(job.meta - 'key_order', '{}')
-            ELSE coalesce(job.meta, '{}') || jsonb_build_object('key_order', given.key_order)
-        END,
+        meta = nullif(coalesce(job.meta - 'key_order' - 'previous_run' - 'reruns', '{}') || given.meta, '{}'),
         scheduled_at = given.scheduled_at,
         expires_at = CASE
             WHEN given.sets_expiry THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)

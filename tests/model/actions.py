@@ -59,12 +59,17 @@ class OperatedQueue(UpdatedQueue):
 
     def cancel_all(self, jobs):
         """Return what happened to each job. Their next runs are cancelled too."""
-        wanted = {job.name for job in jobs if job.is_unfinished and not self.successor(job)}
+        next_runs = [run for job in jobs if job.is_unfinished for run in self.next_runs(job)]
         result = {job.name: self.cancel(job) for job in jobs}
-        later = [one for one in self.unfinished() if one.previous_run in wanted]
-        if later := [one for one in later if one not in jobs]:
+        if later := [run for run in next_runs if run.is_unfinished and run not in jobs]:
             self.cancel_all(later)
         return result
+
+    def next_runs(self, job):
+        """The next run of a superseded job can only be its successor."""
+        successor = self.successor(job)
+        linked = [other for other in self.unfinished() if other.previous_run == job.name]
+        return [other for other in linked if successor in {None, other.name}]
 
     def cancel(self, job):
         if job.status == "running":

@@ -76,6 +76,7 @@ class UpdatedQueue(Queue):
 
     def give_arguments(self, job, new):
         job.account, job.amount = new.account, new.amount
+        job.previous_run = None
         if new.group and new.group != job.group:
             job.group, job.position, job.has_turn = new.group, self.last_position(), False
         if new.replace and self.settings.full_replace:
@@ -113,14 +114,21 @@ class UpdatedQueue(Queue):
         # With an explicit key, the new job may be shared with other people's jobs.
         if self.settings.inherit_tags and not job.idempotency_key:
             request = replace(request, tags=job.tags)
+        has_next_runs = self.settings.unique_next_run and not job.declared.unique_for
+        has_own_key = job.key and job.key == self.draft(request).key
+        if has_own_key and job.is_asked_to_stop and (has_next_runs or job.declared.debounce):
+            return "found", [job]
+        next_runs = [other for other in self.unfinished() if other.previous_run == job.name]
         outcome, jobs = self.enqueue(request)
-        is_own = outcome == "found" and self.chosen(request, jobs) is job
-        is_outdated = self.successor(job) or job.has_erased_successor or job.is_asked_to_stop
         if (
-            not (is_own and self.settings.unique_next_run)
-            or is_outdated
-            or job.declared.unique_for
+            has_own_key
+            and job.declared.debounce
+            and (outcome == "created" or jobs[0] in next_runs)
         ):
+            jobs[0].previous_run = job.name
+        is_own = outcome == "found" and self.chosen(request, jobs) is job
+        is_outdated = self.successor(job) or job.has_erased_successor
+        if not (is_own and has_next_runs) or is_outdated:
             return outcome, jobs
         new = self.write(self.draft(request))
         new.has_shared_key = new.is_next_run = True

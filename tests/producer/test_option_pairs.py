@@ -54,6 +54,7 @@ OPTIONS = {
     # These decide whether there is a row at all.
     "if_started": ("skip", lambda *_: True),
     "if_missing": ("skip", lambda *_: True),
+    "allow_rerun": (True, lambda *_: True),
 }
 
 WAYS = {

@@ -15,6 +15,7 @@ from django.db import transaction
 
 from ... import signals
 from ...conf import get_connection
+from ...definitions.attempts.context import rerun_state, running_job
 from ...producer.gates.unblocking import cancel_superseded, lock_children
 from ...shards import ask_each, on_shard
 from ...states import JobStatus
@@ -136,6 +137,10 @@ def _cancel(
             found += superseded + keep_cancelled(get_connection(), others, reason=text)
         record_jobs(actor, "cancel jobs", found, reason)
         cancel_next_runs(actor, next_runs, found, text, reason)
+    if (caller := running_job()) is not None:
+        rerun_state(caller).cancelled_ids.update(
+            job.id for job in found if job.status == JobStatus.RUNNING
+        )
     return found
 
 

@@ -30,6 +30,7 @@ from .logs import AttemptLog
 from .output import Output, OutputSink
 from .persistence import outlast_outage
 from .progress import Progress
+from .reruns import RerunState
 from .results import parents_of
 from .sealing import LOG, seals
 from .timeouts import NO_OVERTIME, Overtime, uninterruptible
@@ -88,6 +89,7 @@ class JobContext(BaseWriter, BaseJobContext):
     _shard: str | None = None
     _breaker: str | None = field(default=None, repr=False)
     _meta: str | None = field(default=None, repr=False)
+    _reruns: RerunState = field(default_factory=RerunState, repr=False, compare=False)
     _deadline: float | None = None
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
@@ -318,6 +320,11 @@ def open_output(context: JobContext) -> Output | None:
 def claimed_meta(context: JobContext) -> dict[str, Any]:
     """Return all of the job's metadata, including the keys that django-pgjobs uses itself."""
     return {} if context._meta is None else json.loads(context._meta)
+
+
+def rerun_state(context: JobContext) -> RerunState:
+    """Return what the attempt remembers about enqueues of its own key."""
+    return context._reruns  # noqa: SLF001
 
 
 def mark_final_error(context: JobContext, error: BaseException) -> None:

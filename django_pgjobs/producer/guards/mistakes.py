@@ -17,6 +17,7 @@ from django.db.models.functions import Now
 
 from ...conf import get_settings
 from ...definitions.attempts.context import running_job
+from ...definitions.registry import registry
 from ...store.enqueue import NewJob
 
 P = ParamSpec("P")
@@ -26,6 +27,9 @@ logger = logging.getLogger("django_pgjobs")
 
 #: Held once this process has looked for a worker, or has its own.
 worker_check = Lock()
+
+#: The name and handler of each job that ``warn_absorbed`` has reported.
+_absorbed: set[tuple[str, object]] = set()
 
 
 def sync_only(alternative: str = "") -> Callable[[Callable[P, R]], Callable[P, R]]:
@@ -80,15 +84,29 @@ def warn_if_absorbed(enqueued: Iterable[tuple[NewJob, int]]) -> None:
     if (running := running_job()) is None:
         return
     for job, job_id in enqueued:
-        policy = job.key_policy
-        if job_id == running.id and (policy is None or policy.if_started == "enqueue"):
-            logger.warning(
-                "Job %d (%s) enqueued a job with its own unique key, so nothing was enqueued. "
-                "To run again later, raise Snooze(delay)%s.",
-                job_id,
-                job.job_name,
-                ""
-                if policy
-                else ", or have the handler call using(replace=True). See also UNIQUE_NEXT_RUN",
-            )
-            return
+        if job_id == running.id:
+            warn_absorbed(job, job_id)
+
+
+def warn_absorbed(job: NewJob, running_id: int) -> None:
+    """Warn, once per declared job, that an enqueue has returned the job that made it."""
+    policy = job.key_policy
+    if policy and policy.if_started != "enqueue":
+        return
+    definition = registry.peek(job.job_name)
+    declaration = (job.job_name, definition.function if definition else None)
+    if declaration in _absorbed:
+        return
+    _absorbed.add(declaration)
+    advice = "To run again later, raise Snooze(delay)"
+    if policy is None:
+        advice += ", or have the handler call using(replace=True). See also UNIQUE_NEXT_RUN"
+    if policy is None or policy.replaces:
+        advice += ". To let this enqueue start another run, pass using(allow_rerun=True)"
+    logger.warning(
+        "Job %d (%s) enqueued a job with its own unique key, so nothing was enqueued. %s. "
+        "This is logged only once.",
+        running_id,
+        job.job_name,
+        advice,
+    )

@@ -11,6 +11,7 @@
 -- | `expired_key` | The key that an enqueue took because the job was about to be cancelled. A redrive restores it. `end_reason` says why the job ended. |
 -- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
 -- | `previous_run` | The job whose handler enqueued it as its next run. |
+-- | `reruns` | How often in a row the job has enqueued itself through `save()`, and for which time. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
 -- | `expiring_claim` | The retry after this claim must start by `expires_at`. |

@@ -26,6 +26,7 @@ from typing import Any, Final, cast
 
 from asgiref.sync import sync_to_async
 from django.db import Error, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ... import signals
 from ...definitions.arguments.codec import Typed
@@ -34,6 +35,8 @@ from ...definitions.arguments.files import FILE_MARK
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
     captured_log,
+    mark_final_error,
+    rerun_state,
     set_captured_log,
     set_running_job,
     start_timeouts,
@@ -42,14 +45,17 @@ from ...definitions.attempts.errors import class_path
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.attempts.persistence import retry_write
+from ...definitions.attempts.reruns import find_rerun_error
 from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
+from ...producer.keys.origins import noting_hooks
 from ...store.finish import start_attempts
 from ..attempts import Attempt, Phase
 from ..capacity import RunTime
+from ..process_changes import once, patch
 from .atomic import run_atomically
 from .connections.cleanup import clean_connections, refresh_connections
 from .connections.other_threads import note_job
@@ -73,6 +79,11 @@ Chunk = Sequence[Attempt]
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
+@once
+def _track_commit_hooks() -> None:
+    patch(BaseDatabaseWrapper, "on_commit", noting_hooks(BaseDatabaseWrapper.on_commit))
+
+
 @dataclass(kw_only=True)
 class _Driver:
     """What both executions share.
@@ -91,6 +102,7 @@ class _Driver:
     def __post_init__(self) -> None:
         track_programs()
         track_calls()
+        _track_commit_hooks()
         if has_exact_outcomes():
             track_rollbacks()
 
@@ -339,6 +351,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
         UndecodablePayload, InvalidPayload: The arguments cannot be decoded, or rebuilt.
         EncryptionKeyMissing: This process doesn't have the key that encrypted them.
         StorageUnavailable: Their files cannot be read right now.
+        TooManyReruns: The job seems to be in a loop.
     """
     job = attempt.job
     if job.payload_version > definition.payload_version:
@@ -352,6 +365,12 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     attempt.context.arguments = arguments = definition.upcasted(arguments, job.payload_version)
     if Typed in map(type, arguments.values()):
         attempt.context.arguments = definition.rebuilt(arguments)
+    if error := find_rerun_error(job.job_name, job.meta):
+        mark_final_error(attempt.context, error)
+        raise error
+    reruns = rerun_state(attempt.context)
+    reruns.payload = job.payload
+    reruns.started_at = monotonic()
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1

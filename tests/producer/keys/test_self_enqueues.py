@@ -57,15 +57,14 @@ def waiting():
 @pytest.mark.parametrize("is_deferred", [False, True])
 def test_one_edit_is_one_run(declare, on_save, key, atomic, is_deferred):
     declared, options = KEYS[key]
-    versions = iter(range(100))
 
     @declare(atomic=atomic, **declared)
-    def index(pk: int, version: int) -> None:
+    def index(pk: int) -> None:
         with transaction.atomic():
             Group.objects.get(pk=pk).save()
 
     def enqueue(pk):
-        call = partial(index.using(**options).enqueue, pk, next(versions))
+        call = partial(index.using(**options).enqueue, pk)
         return transaction.on_commit(call) if is_deferred else call()
 
     on_save(enqueue)

@@ -123,13 +123,15 @@ coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key
 -- replacement_of(job): the successor that `replace` has given a job, or null. A job without a key costs no lookup.
 CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_of(@job) END
 
--- next_runs(job): the `id` of each unfinished next run of a job. After a replace, that is no longer the job's own work.
+-- next_runs(job): the `id` of each unfinished next run of a job. That of a superseded job can only be its successor.
 (
-    SELECT sharer.job_id AS id
-    FROM job_places AS sharer
-    WHERE sharer.gate = @gate_of_key(@job)
-        AND (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = sharer.job_id) = @job.id::text
-        AND NOT @is_superseded(@job)
+    SELECT candidate.id
+    FROM (
+        SELECT sharer.job_id FROM job_places AS sharer WHERE sharer.gate = @gate_of_key(@job) AND NOT @is_superseded(@job)
+        UNION ALL
+        SELECT @successor_of(@job)
+    ) AS candidate (id)
+    WHERE (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = candidate.id) = @job.id::text
 )
 
 -- needs_handover(job): whether a superseded job has had its last attempt. Only cancel_superseded may end it.

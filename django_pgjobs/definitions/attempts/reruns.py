@@ -1,0 +1,102 @@
+"""Reruns: the runs that a job triggers by saving a row whose receiver enqueues it again.
+
+A row that advances through its states looks just like one that only gets a new version. So reruns
+are counted, and a long streak ends with a dead job, which is seen and can be redriven.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from ...exceptions import TooManyReruns
+
+#: The key of a job's ``Streak`` in its meta.
+RERUNS: Final = "reruns"
+
+#: The rerun with this number is dead.
+RERUN_LIMIT: Final = 25
+
+#: Seconds by which the clocks of workers and the database may differ.
+_CLOCK_SKEW: Final = 1.0
+
+
+@dataclass(slots=True)
+class RerunState:
+    """What an attempt remembers, to judge the enqueues of its own key.
+
+    Attributes:
+        payload: The claimed payload.
+        started_at: When the attempt began, on the monotonic clock.
+        hook_ids: The ``id()`` of each commit hook that the handler's code has registered.
+        cancelled_ids: The running jobs that the handler has cancelled, which may include its own.
+        arguments: The claimed arguments, once they have been read for a comparison.
+        has_rerun: A save in this attempt has already asked for a rerun.
+    """
+
+    payload: str = field(default="{}", repr=False)
+    started_at: float = 0.0
+    hook_ids: set[int] = field(default_factory=set)
+    cancelled_ids: set[int] = field(default_factory=set)
+    arguments: dict[str, Any] | None = field(default=None, repr=False)
+    has_rerun: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Streak:
+    """The consecutive reruns that have led to a job.
+
+    Attributes:
+        count: How many of them count toward the limit. A redrive resets it.
+        at: The latest time that one was enqueued for, in seconds since 1970.
+        lag: How many seconds overdue that time was when the count began.
+    """
+
+    count: int = 0
+    at: float | None = None
+    lag: float | None = None
+
+
+def streak_in(meta: str | None) -> Streak:
+    """Return the streak in a job's JSON meta."""
+    stored = json.loads(meta or "{}").get(RERUNS, {})
+    return Streak(count=stored.get("count", 0), at=stored.get("at"), lag=stored.get("lag"))
+
+
+def extend_streak(
+    streak: Streak, *, is_changed: bool, at: float | None, now: float, run_time: float
+) -> Streak | None:
+    """Return the streak of a job's rerun, or None if the rerun would only repeat that job.
+
+    Args:
+        streak: That of the running job.
+        is_changed: Whether the rerun has other arguments.
+        at: The time that it is enqueued for, if any.
+        now: The current time.
+        run_time: Seconds since the attempt began.
+    """
+    if at is not None and at > now:
+        return Streak(at=at)
+    if at is not None and (streak.at is None or at > streak.at):
+        # A row's schedule catches up, or falls behind. A time that is computed from the clock, at
+        # any point of the attempt, stays equally overdue forever.
+        lag = now - at
+        if streak.lag is None or abs(lag - streak.lag) > run_time + _CLOCK_SKEW:
+            return Streak(count=1, at=at, lag=lag)
+        return Streak(count=streak.count + 1, at=at, lag=streak.lag)
+    if is_changed:
+        return Streak(count=streak.count + 1, at=streak.at, lag=streak.lag)
+    return None
+
+
+def find_rerun_error(name: str, meta: str | None) -> TooManyReruns | None:
+    """Return the error of a job that must not start, because its streak has reached the limit."""
+    if meta is None or RERUNS not in meta or streak_in(meta).count < RERUN_LIMIT:
+        return None
+    return TooManyReruns(
+        f"{name} has enqueued itself {RERUN_LIMIT} times in a row through save(), a signal "
+        "receiver or a commit hook, so this run was not started. If that is a loop, have the "
+        "handler write with update(), or skip the enqueue. If it is intended, redrive this job to "
+        "continue, and enqueue with using(allow_rerun=True)."
+    )

@@ -1,0 +1,59 @@
+"""Compare a new job's arguments with those that the running job was claimed with.
+
+``context.arguments`` won't do, because the handler and middleware can change those objects.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from ...definitions.arguments.codec import untagged
+from ...definitions.arguments.encryption import read_arguments
+from ...definitions.arguments.objects import to_data
+from ...definitions.arguments.payloads import encode_value
+from ...definitions.attempts.context import JobContext, rerun_state
+from ...definitions.definition import JobDefinition
+from ...exceptions import InvalidPayload, StorageUnavailable
+from ...store.enqueue import NewJob
+
+
+def has_other_arguments(
+    job: NewJob, callers: Sequence[JobContext], definition: JobDefinition
+) -> bool:
+    """Return whether a job's arguments differ from those of each of some running jobs."""
+    try:
+        arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
+        wanted = _comparable(arguments, definition)
+        return all(wanted != _claimed(caller, definition) for caller in callers)
+    except StorageUnavailable:
+        # An extra run is better than a missed one.
+        return True
+
+
+def _claimed(caller: JobContext, definition: JobDefinition) -> dict[str, Any]:
+    state = rerun_state(caller)
+    if state.arguments is None:
+        stored = read_arguments(
+            state.payload, job_name=caller.name, tenant_id=caller.tenant_id, meta=caller._meta
+        )
+        upcasted = definition.upcasted(stored, caller.payload_version)
+        state.arguments = _comparable(upcasted, definition)
+    return state.arguments
+
+
+def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[str, Any]:
+    """Return arguments and defaults as JSON data, because not every type has a useful ``==``."""
+    defaults = {
+        name: parameter.default
+        for name, parameter in definition.signature.parameters.items()
+        if parameter.default is not parameter.empty
+    }
+    data = {}
+    for name, value in (defaults | arguments).items():
+        # A default may be any object, such as a sentinel.
+        with suppress(InvalidPayload):
+            data[name] = json.loads(encode_value(to_data(untagged(value)), name))
+    return data

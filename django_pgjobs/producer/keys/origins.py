@@ -1,0 +1,109 @@
+"""Tell whether an enqueue comes from a handler's own code, or from a row that it saves."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from enum import Enum, auto
+from functools import wraps
+from inspect import currentframe, unwrap
+from traceback import walk_stack
+from types import FrameType
+from typing import Any, Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models import Manager, Model, QuerySet
+from django.dispatch import Signal
+
+from ...definitions.attempts.context import JobContext, rerun_state, running_job
+from ...definitions.definition import JobDefinition
+from ...definitions.registry import registry
+
+
+class Origin(Enum):
+    """The code that makes a call during an attempt."""
+
+    #: The handler, or a function that it calls.
+    HANDLER = auto()
+    #: A commit hook that such code has registered, and that is defined outside the handler.
+    COMMIT_HOOK = auto()
+    #: A signal receiver, an ORM method, or a commit hook that one of those has registered.
+    SAVE = auto()
+
+
+_awaited_from: Final = ContextVar("pgjobs_awaited_from", default=Origin.HANDLER)
+
+
+def own_caller(definition: JobDefinition) -> JobContext | None:
+    """Return the running job, if it has this definition."""
+    caller = running_job()
+    return caller if caller is not None and caller.name in definition.names else None
+
+
+def find_origin(caller: JobContext, definition: JobDefinition) -> Origin:
+    """Return the origin of the current call.
+
+    The search ends at the handler, or at a function that is defined inside it.
+    """
+    if (awaited_from := _awaited_from.get()) is not Origin.HANDLER:
+        return awaited_from
+    handler = f"{definition.function.__module__}.{definition.function.__qualname__}."
+    for frame, _ in walk_stack(currentframe()):
+        module = frame.f_globals.get("__name__")
+        if f"{module}.{frame.f_code.co_qualname}.".startswith(handler):
+            break
+        if module == Signal.__module__ or _is_orm_method(frame):
+            return Origin.SAVE
+        if module == BaseDatabaseWrapper.__module__:
+            if id(frame.f_locals.get("func")) not in rerun_state(caller).hook_ids:
+                return Origin.SAVE
+            return Origin.HANDLER if _defers_itself(definition) else Origin.COMMIT_HOOK
+    return Origin.HANDLER
+
+
+@contextmanager
+def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
+    """Note the origin of an awaited enqueue, whose thread can't see the coroutine's stack."""
+    if (caller := own_caller(definition)) is None:
+        yield
+        return
+    token = _awaited_from.set(find_origin(caller, definition))
+    try:
+        yield
+    finally:
+        _awaited_from.reset(token)
+
+
+def noting_hooks(on_commit: Callable[..., None]) -> Callable[..., None]:
+    """Wrap ``on_commit``, because a hook's stack doesn't show which code has registered it.
+
+    The hook itself isn't wrapped: libraries look for their own hooks in ``run_on_commit``.
+    """
+
+    @wraps(on_commit)
+    def register(self: BaseDatabaseWrapper, func: object, *args: Any, **kwargs: Any) -> None:
+        if (caller := running_job()) and (definition := registry.peek(caller.name)):
+            hook_ids = rerun_state(caller).hook_ids
+            if find_origin(caller, definition) is Origin.SAVE:
+                # An earlier hook may have had the same id.
+                hook_ids.discard(id(func))
+            else:
+                hook_ids.add(id(func))
+        on_commit(self, func, *args, **kwargs)
+
+    return register
+
+
+def _defers_itself(definition: JobDefinition) -> bool:
+    """Return whether a handler may pass its own job to ``on_commit``, which leaves no frame."""
+    code = getattr(unwrap(definition.function), "__code__", None)
+    return code is not None and {"on_commit", code.co_name} <= {*code.co_names, *code.co_freevars}
+
+
+def _is_orm_method(frame: FrameType) -> bool:
+    """Return whether a frame runs one of Django's methods, or an override of one."""
+    return any(
+        hasattr(base, frame.f_code.co_name) and isinstance(frame.f_locals.get("self"), base)
+        for base in (Model, QuerySet, Manager)
+    )
