@@ -11,7 +11,7 @@ from django_pgjobs.models.internal import EnvironmentMark
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 REMEDY = "pgjobs_adopt_copy"
 
@@ -84,7 +84,6 @@ def test_a_worker_that_reconnects_to_a_copy_claims_nothing(processes, connection
     processes.wait_for_status(job.id, "completed")
 
 
-@pytest.mark.essential
 def test_staging_cannot_adopt_the_database_of_a_running_production(processes, settings):
     settings.PGJOBS = {"ENVIRONMENT": "staging"}
     job = noop.using(delay="1h").enqueue()

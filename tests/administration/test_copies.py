@@ -57,6 +57,7 @@ def maintain():
     assert Maintainer.from_settings(get_settings(), registry).run_once() == {}
 
 
+@pytest.mark.quick
 def test_only_the_copys_own_jobs_run(tables, charge, ran, monkeypatch):
     monkeypatch.setattr(copies, "BATCH", 2)
     EnvironmentMark.objects.create(id=1, name="production")
@@ -162,6 +163,7 @@ def test_a_site_without_a_name_removes_the_mark(db, settings):
     assert not EnvironmentMark.objects.exists()
 
 
+@pytest.mark.quick
 def test_a_database_with_the_sites_own_mark_is_refused_until_that_is_cleared(db):
     EnvironmentMark.objects.create(id=1, name="staging")
     factories.pending_job()

@@ -36,6 +36,7 @@ def mark(name):
         ("production", "", False),
     ],
 )
+@pytest.mark.quick
 def test_only_another_environments_mark_is_refused(db, settings, stored, setting, is_usable):
     settings.PGJOBS = {"ENVIRONMENT": setting}
     mark(stored)
