@@ -169,6 +169,7 @@ def _insert_or_find(job: NewJob) -> EnqueuedJob:
             warn_if_absorbed([(job, holders[0].id)])
             found = EnqueuedJob(holders[0].id, job.job_name, created=False)
             warn_if_dropped(connection, [(job, found)])
+            note_enqueue([found.id])
             return found
     # The holder finished between the two statements, or the key is shared.
     return _enqueue_traced([job])[0]
@@ -186,11 +187,18 @@ def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
 
     The queries run inside ``scope``, and the project's span processors outside it.
     """
-    note_enqueue()
     hint_if_no_worker()
     if get_settings().tracing is None:
         with scope():
-            return _insert_one(job)
+            inserted = _insert_one(job)
+    else:
+        inserted = _insert_traced(job, scope)
+    if inserted is not None:
+        note_enqueue([inserted.id])
+    return inserted
+
+
+def _insert_traced(job: NewJob, scope: _Scope) -> InsertedJob | None:
     with _sending([job]) as (span, (traced,)), scope():
         inserted = _insert_one(traced)
         if inserted is not None:
@@ -248,7 +256,6 @@ def enqueue_or_find(
 
     The handles of ``reservations`` follow those of the jobs.
     """
-    note_enqueue()
     hint_if_no_worker()
     connection = connections[get_settings().database]
     to_write, absorbed = resolve_own_keys(connection, prepared)
@@ -305,6 +312,7 @@ def _enqueue_all(prepared: list[NewJob], reservations: Sequence[NewJob]) -> list
             assign_positions(connections[alias], _in_group_order(prepared, enqueued))
         warn_if_absorbed(zip(prepared, (one.id for one in enqueued), strict=True))
         warn_if_dropped(connections[alias], zip(prepared, enqueued, strict=True))
+        note_enqueue((handle.id for handle in handles), (job.batch_id for job in prepared))
         return handles
 
 

@@ -1,36 +1,66 @@
-"""Note whether a web request has enqueued a job, so that the template tags never repeat it."""
+"""Note which jobs a web request has enqueued, so that a page that shows one is never repeated."""
 
 from __future__ import annotations
 
 import threading
-from types import SimpleNamespace
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 from django.core.signals import request_finished, request_started
 from django.dispatch import receiver
 
-_KEY: Final = "django_pgjobs.request"
+#: A request that has enqueued this many jobs counts as having enqueued any job.
+_MAX_JOBS: Final = 100_000
+
+
+@dataclass
+class RequestRecord:
+    """What a request has enqueued, including the existing jobs that duplicates returned.
+
+    Attributes:
+        carrier: its WSGI environ or ASGI scope, kept so that no other object gets its ``id()``.
+        batch_ids: the batches to which it has added jobs.
+        shows_own_job: a template tag has rendered one of these jobs or batches.
+    """
+
+    carrier: object = field(default=None, repr=False)
+    job_ids: set[int] = field(default_factory=set)
+    batch_ids: set[int | None] = field(default_factory=set)
+    shows_own_job: bool = False
+
+    def has_enqueued(self, shown_id: int, *, is_batch: bool) -> bool:
+        """Return whether the request has enqueued this job or batch."""
+        ids = self.batch_ids if is_batch else self.job_ids
+        return shown_id in ids or len(self.job_ids) >= _MAX_JOBS
+
 
 # Not a context variable: a view's subtasks have their own, but query in the request's thread.
 _thread: Final = threading.local()
 
+# An async view renders in another thread, and finds its record by the id() of its carrier. The
+# carrier itself stays unchanged, because projects serialize request.META.
+_records: Final = WeakValueDictionary[int, RequestRecord]()
+
 
 @receiver([request_started, request_finished])
 def _reset(environ: Any = None, scope: Any = None, **kwargs: Any) -> None:
-    _thread.request = None
+    _thread.record = None
     if (carrier := environ or scope) is not None:
-        # An async view renders in another thread, and finds this through its request.
-        _thread.request = carrier[_KEY] = SimpleNamespace(has_enqueued=False)
+        _thread.record = RequestRecord(carrier)
+        _records[id(carrier)] = _thread.record
 
 
-def note_enqueue() -> None:
-    """Mark the request that this thread is serving, if any."""
-    if request := getattr(_thread, "request", None):
-        request.has_enqueued = True
+def note_enqueue(job_ids: Iterable[int], batch_ids: Iterable[int | None] = ()) -> None:
+    """Add to the record of the request that this thread is serving, if any."""
+    record = getattr(_thread, "record", None)
+    if record is not None and len(record.job_ids) < _MAX_JOBS:
+        record.job_ids.update(job_ids)
+        record.batch_ids.update(batch_ids)
 
 
-def has_enqueued(request: object) -> bool:
-    """Return whether ``request``, or else this thread's, has enqueued, even a duplicate."""
-    carrier = getattr(request, "scope", None) or getattr(request, "META", {})
-    found = carrier.get(_KEY) or getattr(_thread, "request", None)
-    return bool(found and found.has_enqueued)
+def record_of(request: object) -> RequestRecord:
+    """Return the record of ``request``, or else of this thread's request, or else an empty one."""
+    carrier = getattr(request, "scope", None) or getattr(request, "META", None)
+    return _records.get(id(carrier)) or getattr(_thread, "record", None) or RequestRecord()

@@ -8,8 +8,9 @@ from django import template
 from django.core.exceptions import SynchronousOnlyOperation
 
 from ..exceptions import JobNotFound, ShardUnavailable
+from ..parsing import parse_id
 from ..producer.handles.enqueued import Batch, EnqueuedJob, get_job
-from ..producer.web_requests import has_enqueued
+from ..producer.web_requests import record_of
 from ..views import REFRESH_EVERY, ShownProgress, output_url, progress_shown, progress_url
 
 register = template.Library()
@@ -23,8 +24,9 @@ def job_progress(
 ) -> dict[str, Any]:
     """Render a live progress bar: ``{% job_progress job %}``.
 
-    The page reloads when the work finishes, unless that could repeat a POST or an enqueue. Nothing
-    is rendered if the job no longer exists, or if ``job`` is None, as with an empty model field.
+    The page reloads when the work finishes, unless that could repeat a POST or the enqueue of a
+    job that it shows. Nothing is rendered if the job no longer exists, or if ``job`` is None, as
+    with an empty model field.
 
     Args:
         context: the template context.
@@ -43,7 +45,7 @@ def job_progress(
     except ShardUnavailable:
         # The script polls through the outage.
         found, shown = job, ShownProgress("waiting")
-    values = _for_scripts(context, job, is_live=not shown.has_ended)
+    values = _for_scripts(context, found, is_live=not shown.has_ended)
     query = values["reload_query"] if reload else "?reload=0"
     return {"progress": shown, "url": progress_url(found) + query, **values}
 
@@ -69,23 +71,35 @@ def job_output(context: template.Context, job: EnqueuedJob | int | str | None) -
 
 def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> dict[str, Any]:
     request = getattr(context, "request", None) or context.get("request")
-    query = _reload_query(request, job)
+    shows_own_job = _note_shown(request, job)
+    query = _reload_query(request, shows_own_job=shows_own_job)
     if is_live and not query and hasattr(request, "_cache_update_cache"):
         # Django's page cache would answer every reload with the unfinished job.
         vars(request)["_cache_update_cache"] = False
     return {
         "reload_query": query,
         "is_page_load": not query and _is_page_load(request),
+        # For the bars above this one, which have already been rendered.
+        "stops_reloads": shows_own_job and _is_page_load(request),
         "refresh_every": REFRESH_EVERY,
         # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
     }
 
 
-def _reload_query(request: object, job: object) -> str:
+def _note_shown(request: object, job: object) -> bool:
+    """Note a job or batch on the page. Return whether the request has enqueued any of those."""
+    record = record_of(request)
+    shown_id = parse_id(getattr(job, "id", job))
+    if record.has_enqueued(shown_id, is_batch=isinstance(job, Batch)):
+        record.shows_own_job = True
+    return record.shows_own_job or bool(getattr(job, "created", False))
+
+
+def _reload_query(request: object, *, shows_own_job: bool) -> str:
     """Return the parameter of a bar's URL that keeps a reload from repeating a side effect."""
     if getattr(request, "method", None) in {"GET", "HEAD", None}:
-        return "?reload=0" if has_enqueued(request) or getattr(job, "created", False) else ""
+        return "?reload=0" if shows_own_job else ""
     # A script's POST isn't repeated with its page, unless the page sends it without the user.
     return "?reload=0" if _is_page_load(request) else "?reload=user"
 

@@ -51,3 +51,10 @@ def test_a_stale_page_is_reloaded_once(page):
     page.route(f"**{url}", lambda route: route.fulfill(body=stale, content_type="text/html"))
 
     assert finish(page, 2) == "GET finished"
+
+
+@pytest.mark.parametrize(("path", "event"), [("visit", "GET"), ("both", "finished")])
+def test_a_page_reloads_unless_any_bar_shows_its_own_job(page, path, event):
+    page.goto(f"/{path}/{noop.enqueue().id}?above")
+
+    assert finish(page) == event

@@ -46,6 +46,19 @@ def enqueue(request, way):
     return show(request, ENQUEUES[way]())
 
 
+def record_visit(request, job):
+    noop.enqueue()
+    enqueue_batch([noop.prepare()])
+    return show(request, job)
+
+
+def show_both(request, job):
+    """Show an older job below a new one, or with ``?above``, above it."""
+    new = noop.using(delay="1 hour").enqueue().id
+    ids = [job, new] if "above" in request.GET else [new, job]
+    return HttpResponse(show(request, job_id).content for job_id in ids)
+
+
 async def enqueue_in_subtask(request):
     (job,) = await asyncio.gather(noop.using(idempotency_key="one").aenqueue())
     await job.arefresh()
@@ -62,6 +75,8 @@ def host(request):
 urlpatterns = [
     path("jobs/", include("django_pgjobs.urls")),
     path("enqueue/<way>", enqueue),
+    path("visit/<int:job>", csrf_exempt(record_visit)),
+    path("both/<int:job>", show_both),
     path("subtask", enqueue_in_subtask),
     path("status/<int:job>", csrf_exempt(show)),
     path("cached/<int:job>", cache_page(600)(show)),

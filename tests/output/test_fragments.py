@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from asgiref.sync import async_to_sync
 from django.template import Context, RequestContext
@@ -64,3 +66,28 @@ def test_a_page_is_not_cached_before_its_job_has_finished(client):
 
     assert 'data-state="done"' in (response := client.get(url)).text
     assert "max-age" in response["Cache-Control"]
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_an_unrelated_enqueue_does_not_stop_a_reload(client):
+    url = f"/visit/{noop.enqueue().id}"
+
+    assert reloads(response := client.get(url)) == (True, True)
+    assert "data-pgjobs-no-reload" not in response.text
+    assert reloads(client.post(url)) == (False, False)
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_an_older_jobs_bar_does_not_repeat_the_pages_enqueue(client):
+    page = client.get(f"/both/{noop.enqueue().id}").text
+
+    assert "http-equiv" not in page
+
+
+@pytest.mark.urls("tests.output.repeats")
+def test_a_requests_meta_can_be_stored_as_json(client):
+    meta = client.get("/enqueue/id").wsgi_request.META
+
+    stored = json.dumps({key: meta[key] for key in meta if not key.startswith("wsgi.")})
+
+    assert "pgjobs" not in stored

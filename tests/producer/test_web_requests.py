@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from django.core.signals import request_finished, request_started
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.producer.web_requests import has_enqueued
+from django_pgjobs.producer.web_requests import RequestRecord, record_of
 from tests.app.jobs import noop
 
 
@@ -20,10 +22,17 @@ def test_only_the_request_that_enqueued_is_marked(
     request = (rf if carrier == "environ" else async_rf).get("/")
 
     request_started.send(None, **{carrier: getattr(request, carrier)})
-    before = has_enqueued(request)
-    enqueue_many([noop.prepare()]) if is_bulk else noop.enqueue()
-    in_thread = has_enqueued(None)
+    (job,) = enqueue_many([noop.prepare()]) if is_bulk else [noop.enqueue()]
+    in_thread = record_of(None)
+    with ThreadPoolExecutor() as executor:
+        in_other_thread = executor.submit(record_of, request).result()
     request_finished.send(None)
 
-    assert (before, in_thread) == (False, True)
-    assert (has_enqueued(request), has_enqueued(None)) == (True, False)
+    assert in_thread is in_other_thread
+    assert in_thread.has_enqueued(job.id, is_batch=False)
+    assert not in_thread.has_enqueued(job.id, is_batch=True)
+    assert not record_of(None).has_enqueued(job.id, is_batch=False)
+
+
+def test_a_full_record_stands_for_any_job():
+    assert RequestRecord(job_ids=set(range(100_000))).has_enqueued(10**9, is_batch=False)

@@ -38,7 +38,9 @@
   function reloadOrFinish(bar, html) {
     const isNew = changeState(bar, html.includes('data-state="done"') ? "done" : "failed");
     const lacksUser = navigator.userActivation?.hasBeenActive === false;
-    if (isNew && !(lacksUser && bar.dataset.pgjobsUrl.endsWith("?reload=user"))) {
+    // Another tag shows a job that this page has enqueued.
+    const wouldRepeat = document.querySelector("[data-pgjobs-no-reload]");
+    if (isNew && !wouldRepeat && !(lacksUser && bar.dataset.pgjobsUrl.endsWith("?reload=user"))) {
       // If the page answered a POST, this turns its reload into a GET.
       history.replaceState(history.state, "");
       location.reload();
