@@ -9,6 +9,7 @@ See https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/
 from __future__ import annotations
 
 import json
+import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -17,14 +18,17 @@ from typing import Any, Final
 
 from asgiref.sync import iscoroutinefunction
 from django.utils.decorators import sync_and_async_middleware
-from opentelemetry import propagate, trace
-from opentelemetry.context import Context
+from opentelemetry import baggage, propagate, trace
+from opentelemetry.context import Context, attach, detach, get_current
 from opentelemetry.trace import Link, Span, SpanKind, Status, StatusCode
 
 from ...conf import get_settings
 from ...outcomes import Cancel, Snooze, suspension_in
 from ...store.enqueue import NewJob
+from ..arguments.encryption import has_encrypted
 from ..arguments.payloads import encode
+from ..steps.values import is_encrypted
+from .chunks import ChunkedJob
 from .context import JobContext, claimed_meta
 
 _SYSTEM: Final = "django_pgjobs"
@@ -42,14 +46,24 @@ def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[Span, list[NewJob]]]:
     attributes = _attributes("send", queues.pop() if len(queues) == 1 else None)
     if len(jobs) != 1:
         attributes["messaging.batch.message_count"] = len(jobs)
+    is_private = any(has_encrypted(job.payload) for job in jobs)
     with _tracer.start_as_current_span(
-        name, kind=SpanKind.PRODUCER, attributes=attributes
+        name,
+        kind=SpanKind.PRODUCER,
+        attributes=attributes,
+        record_exception=not is_private,
+        set_status_on_exception=not is_private,
     ) as span:
         carrier: dict[str, str] = {}
         propagate.inject(carrier)
         # Without a provider the carrier is empty, and a job without meta stays without it.
         traced = [replace(job, meta=_with_trace(job.meta, carrier)) for job in jobs]
-        yield span, traced if carrier else list(jobs)
+        try:
+            yield span, traced if carrier else list(jobs)
+        except Exception as error:
+            if is_private:
+                _record_without_message(span, error)
+            raise
 
 
 @sync_and_async_middleware
@@ -70,11 +84,13 @@ def trace_attempts(get_result: Callable[[JobContext], Any]) -> Callable[[JobCont
 @contextmanager
 def _processing(context: JobContext) -> Iterator[None]:
     meta = claimed_meta(context)
-    creation = propagate.extract(meta.get("trace", {}), context=Context())
+    creation = _creation_of(context)
     sent = trace.get_current_span(creation).get_span_context()
     links = [Link(sent)] if sent.is_valid else []
     is_child = get_settings().tracing == "parent"
-    parent = creation if is_child else Context()
+    entries = _baggage_of(context)
+    # Span processors read the baggage from the parent, and handlers from the current context.
+    parent = _with_baggage(creation if is_child else Context(), entries)
     attributes: dict[str, Any] = {
         "messaging.message.id": str(context.id),
         "messaging.client.id": context.worker_id,
@@ -92,15 +108,18 @@ def _processing(context: JobContext) -> Iterator[None]:
         )
         waited.end(_nanoseconds(meta["began_at"]))
         parent = parent if is_child else trace.set_span_in_context(waited, parent)
-    with _tracer.start_as_current_span(
-        f"process {context.name}",
-        context=parent,
-        kind=SpanKind.CONSUMER,
-        attributes=attributes | _attributes("process", context.queue),
-        links=links,
-        record_exception=False,
-        set_status_on_exception=False,
-    ) as span:
+    with (
+        _attached(_with_baggage(get_current(), entries)),
+        _tracer.start_as_current_span(
+            f"process {context.name}",
+            context=parent,
+            kind=SpanKind.CONSUMER,
+            attributes=attributes | _attributes("process", context.queue),
+            links=links,
+            record_exception=False,
+            set_status_on_exception=False,
+        ) as span,
+    ):
         try:
             yield
         except (Snooze, Cancel):
@@ -109,10 +128,59 @@ def _processing(context: JobContext) -> Iterator[None]:
         except BaseException as error:
             if suspension_in(error) is not None:
                 raise
-            span.record_exception(error)
             span.set_attribute("error.type", type(error).__qualname__)
-            span.set_status(Status(StatusCode.ERROR, str(error)))
+            if _is_private(context):
+                _record_without_message(span, error)
+            else:
+                span.record_exception(error)
+                span.set_status(Status(StatusCode.ERROR, str(error)))
             raise
+
+
+def _jobs_of(context: JobContext) -> Sequence[JobContext]:
+    return context.chunk if isinstance(context, ChunkedJob) and context.chunk else [context]
+
+
+def _creation_of(context: JobContext) -> Context:
+    return propagate.extract(claimed_meta(context).get("trace", {}), context=Context())
+
+
+def _baggage_of(context: JobContext) -> dict[str, object]:
+    """Return the baggage that all jobs of a call share: a chunk serves many requests."""
+    first, *others = (baggage.get_all(_creation_of(job)) for job in _jobs_of(context))
+    return {
+        name: value
+        for name, value in first.items()
+        if all(other.get(name) == value for other in others)
+    }
+
+
+def _with_baggage(context: Context, entries: dict[str, object]) -> Context:
+    context = baggage.clear(context)
+    for name, value in entries.items():
+        context = baggage.set_baggage(name, value, context)
+    return context
+
+
+@contextmanager
+def _attached(context: Context) -> Iterator[None]:
+    token = attach(context)
+    try:
+        yield
+    finally:
+        detach(token)
+
+
+def _is_private(context: JobContext) -> bool:
+    return is_encrypted(context.name) or any(job._has_encrypted for job in _jobs_of(context))  # noqa: SLF001
+
+
+def _record_without_message(span: Span, error: BaseException) -> None:
+    """Record an error's class and frames. Its message, notes and causes may quote an argument."""
+    kind = type(error).__qualname__
+    frames = "".join(traceback.format_tb(error.__traceback__))
+    span.add_event("exception", {"exception.type": kind, "exception.stacktrace": frames})
+    span.set_status(Status(StatusCode.ERROR, kind))
 
 
 def _attributes(operation: str, queue: str | None) -> dict[str, Any]:

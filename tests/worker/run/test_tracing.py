@@ -9,13 +9,15 @@ from datetime import timedelta
 import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
-from opentelemetry import trace
+from opentelemetry import baggage, trace
+from opentelemetry.context import attach, detach
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import SpanKind, StatusCode
 
 from django_pgjobs import enqueue_many
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.attempts import tracing
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
@@ -157,3 +159,70 @@ def test_a_traced_bulk_insert_of_one_job_keeps_its_tags_and_names_its_id(spans):
 
     assert spans()[0].attributes["messaging.message.id"] == str(job.id)
     assert ActiveJob.objects.get().meta["tags"] == ["import"]
+
+
+def enqueue_with_baggage(job, **entries):
+    current = None
+    for name, value in entries.items():
+        current = baggage.set_baggage(name, value, current)
+    token = attach(current)
+    try:
+        job.enqueue()
+    finally:
+        detach(token)
+
+
+@pytest.mark.parametrize("mode", ["parent", "link"])
+def test_baggage_reaches_a_handler_and_its_children_but_no_other(spans, settings, declare, mode):
+    settings.PGJOBS = {"TRACING": mode}
+    seen = {}
+
+    @declare
+    async def read(name):
+        seen[name] = baggage.get_baggage("plan")
+
+    @declare
+    def parent():
+        seen["parent"] = baggage.get_baggage("plan")
+        read.enqueue("child")
+
+    enqueue_with_baggage(parent, plan="gold")
+    read.enqueue("other")
+    run_jobs()
+
+    assert seen == {"parent": "gold", "child": "gold", "other": None}
+
+
+def test_a_chunk_gets_the_baggage_that_its_jobs_share(spans, declare):
+    seen = []
+
+    @declare(chunk=2)
+    def together(jobs):
+        seen.append(dict(baggage.get_all()))
+
+    enqueue_with_baggage(together, region="eu", plan="gold")
+    enqueue_with_baggage(together, region="eu", plan="free")
+    run_jobs()
+
+    assert seen == [{"region": "eu"}]
+
+
+@pytest.mark.parametrize("encrypt", [True, False])
+def test_only_the_spans_of_an_unencrypted_job_quote_its_errors(spans, settings, declare, encrypt):
+    settings.PGJOBS = {"TRACING": "parent", "ENCRYPTION_KEYS": [new_key()]}
+    account = "canary"
+
+    @declare(encrypt=encrypt)
+    def pay(account):
+        raise ConnectionError(account) from LookupError(account)
+
+    pay.enqueue(account)
+    run_jobs(raise_errors=False)
+    with pytest.raises(ConnectionError), tracing.sending([pay.prepare(account).row]):
+        raise ConnectionError(account)
+
+    *_, process, send = spans()
+    for span in (process, send):
+        assert span.status.status_code is StatusCode.ERROR
+        assert span.events[0].attributes["exception.type"] == "ConnectionError"
+        assert (account in span.to_json()) is not encrypt
