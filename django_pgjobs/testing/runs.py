@@ -70,7 +70,7 @@ class JobRun:
     @property
     def result(self) -> Any:
         """The handler's return value, as it was stored."""
-        return read_result(self.id, getattr(self.job, "result", None))
+        return read_result(self.id, getattr(self.job, "result", None), self.name)
 
     @property
     def output(self) -> str:

@@ -3,14 +3,27 @@
 from __future__ import annotations
 
 import json
+import logging
+from dataclasses import dataclass
 from typing import Any
 
 from ...conf import get_connection, get_settings
-from ...exceptions import ResultNotStored
+from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
 from ..arguments.payloads import decode_stored, unkept_reason
+from ..registry import registry
 from .sealing import RESULT
+from .typed_results import is_typed, rebuild_returned, unboxed, with_members
+
+logger = logging.getLogger("django_pgjobs")
+
+
+@dataclass(frozen=True, slots=True)
+class Misfit:
+    """Stands for a result that no longer fits its class, until the project asks for it."""
+
+    reason: str
 
 
 def has_exact_outcomes() -> bool:
@@ -36,10 +49,43 @@ def decode_result(job_id: int, stored: Any) -> Any:
     return decode_stored(RESULT.unseal(job_id, stored))
 
 
-def read_result(job_id: int, stored: Any) -> Any:
-    """Like ``decode_result``, but also raises as ``check_stored`` does."""
+def load_result(job_id: int, stored: Any, job_name: str) -> Any:
+    """Like ``decode_result``, but rebuild objects, which runs validators. May return a Misfit."""
+    unsealed = RESULT.unseal(job_id, stored)
+    data = decode_stored(unsealed)
+    if is_typed(unsealed):
+        return _rebuild(job_id, job_name, unboxed(data))
+    if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
+        return with_members(job.function, data)
+    return data
+
+
+def _rebuild(job_id: int, job_name: str, data: Any) -> Any:
+    if (definition := registry.find(job_name)) is None:
+        return data
+    try:
+        return rebuild_returned(definition.function, data)
+    except InvalidPayload as error:
+        if has_exact_outcomes():
+            return Misfit(str(error))
+        logger.warning("%s It is read as plain data: id=%s name=%s", error, job_id, job_name)
+        return data
+
+
+def check_fits(job_id: int, loaded: Any) -> Any:
+    """Return the result of ``load_result``, or raise ResultNotStored if it is a Misfit."""
+    if isinstance(loaded, Misfit):
+        raise ResultNotStored(
+            f"Job {job_id} is completed, but what it stored no longer fits its return "
+            f"annotation. {loaded.reason}"
+        )
+    return loaded
+
+
+def read_result(job_id: int, stored: Any, job_name: str = "") -> Any:
+    """Like ``load_result``, but also raises as ``check_stored`` and ``check_fits`` do."""
     check_stored(job_id, missing_reason(stored))
-    return decode_result(job_id, stored)
+    return check_fits(job_id, load_result(job_id, stored, job_name))
 
 
 class _ParentWithoutResult(EndedParent):
@@ -71,13 +117,22 @@ class _ParentWithoutResult(EndedParent):
         return type(self), self._arguments
 
 
+class _ParentWithMisfit(_ParentWithoutResult):
+    @property
+    def result(self) -> Any:
+        check_fits(self.id, Misfit(self._arguments[-1]))
+
+
 def decode_parent(
     job_id: JobId, name: str, status: str, stored: Any, error: str | None
 ) -> EndedParent:
     """Return a job's outcome for a job that waited for it. ``stored`` is parsed JSON."""
     if (reason := missing_reason(stored)) is not None:
         return _ParentWithoutResult(job_id, name, reason)
-    return EndedParent(job_id, name, status, decode_result(job_id, stored), error)
+    result = load_result(job_id, stored, name)
+    if isinstance(result, Misfit):
+        return _ParentWithMisfit(job_id, name, result.reason)
+    return EndedParent(job_id, name, status, result, error)
 
 
 def parents_of(job_id: int) -> list[EndedParent]:

@@ -11,8 +11,9 @@ from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments, without_secrets
 from ...celery.messages import read_call, task_id_of
 from ...definitions.arguments.masking import mask, mask_arguments, redact_arguments
-from ...definitions.arguments.old_workers import unguard_payload, unguard_result, unguard_value
+from ...definitions.arguments.old_workers import unguard_payload, unguard_value
 from ...definitions.attempts.sealing import RESULT, show_log
+from ...definitions.attempts.typed_results import unwrapped
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
@@ -118,7 +119,7 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     details = {name: getattr(job, name, None) for name in (*names, *causes, "log")}
     details["idempotency_key"] = job.idempotency_key
     details["payload"] = redact_arguments(job.job_name, job.payload)
-    details["result"] = unguard_result(RESULT.show(job.pk, details["result"]))
+    details["result"] = unwrapped(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
     if (task_id := task_id_of(job.meta)) is None:
         return details

@@ -20,7 +20,7 @@ from django.db import connections
 from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
-from ...definitions.attempts.results import read_result
+from ...definitions.attempts.results import check_fits, read_result
 from ...exceptions import JobNotFound
 from ...parsing import Duration, ParseError, parse_id, short_repr
 from ...shards import on_shard_of
@@ -125,11 +125,13 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
         """The handler's return value, or None unless the job is completed.
 
         Raises:
-            ResultNotStored: the value could not be stored, and ``EXACT_OUTCOMES`` is on.
+            ResultNotStored: it could not be stored or rebuilt, and ``EXACT_OUTCOMES`` is on.
             EncryptionKeyMissing: it is encrypted with a key that this process doesn't have.
         """
         state = self._read_details()
-        return read_result(self.id, state.unreadable) if state.unreadable else state.result
+        if state.unreadable:
+            return read_result(self.id, state.unreadable, state.name)
+        return check_fits(self.id, state.result)
 
     @property
     def error(self) -> str | None:

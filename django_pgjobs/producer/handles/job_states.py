@@ -15,7 +15,7 @@ from django.db.models import QuerySet
 from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress, progress_of
-from ...definitions.attempts.results import read_result
+from ...definitions.attempts.results import check_stored, load_result, missing_reason
 from ...definitions.attempts.sealing import UNREADABLE
 from ...exceptions import ResultNotStored
 from ...shards import ask_for_many
@@ -105,7 +105,9 @@ def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
     progress = progress_of(getattr(job, "progress", None))
     state = replace(state, has_details=True, progress=progress, error=error)
     try:
-        return replace(state, result=read_result(job.id, stored))
+        check_stored(job.id, missing_reason(stored))
+        # Rebuild it now, because async code reads the attribute in its event loop.
+        return replace(state, result=load_result(job.id, stored, job.job_name))
     except (ResultNotStored, *UNREADABLE):
         # Only reading the result raises, so the status needs no key.
         return replace(state, unreadable=stored)

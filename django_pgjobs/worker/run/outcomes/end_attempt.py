@@ -19,13 +19,13 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from .... import signals
-from ....conf import get_settings
-from ....definitions.arguments.payloads import encode_result, encode_unkept
+from ....definitions.arguments.payloads import encode_unkept
 from ....definitions.attempts.chunks import ChunkedJob, Completion
 from ....definitions.attempts.context import StopReason, has_seen_stop, log_to_store, seals_values
 from ....definitions.attempts.errors import message_of
 from ....definitions.attempts.results import has_exact_outcomes
 from ....definitions.attempts.sealing import RESULT
+from ....definitions.attempts.typed_results import encode_returned
 from ....definitions.pools import PROCESSES
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
@@ -112,7 +112,8 @@ def success(attempt: Attempt, result: Any) -> Success:
     outcome.has_replaced_itself = attempt.context._has_replaced_itself  # noqa: SLF001
     try:
         if result is not None:
-            text = encode_result(result, max_bytes=get_settings().max_payload_bytes)
+            handler = attempt.definition.function if attempt.definition else None
+            text = encode_returned(handler, result)
             if seals_values(attempt.context):
                 text = RESULT.dumps(job.id, json.loads(text))
             outcome.result = adapt_result(text, attempt.context.database)

@@ -1,0 +1,199 @@
+"""Models, dataclasses and enum members as results."""
+
+from __future__ import annotations
+
+import json
+import pickle
+from dataclasses import dataclass
+from decimal import Decimal
+from enum import Enum
+from io import StringIO
+from typing import Any
+
+import pydantic
+import pytest
+from django.core.management import call_command
+from django.db import connection
+from django.db.models import TextChoices
+
+from django_pgjobs import enqueue_batch, get_job, get_jobs, operations
+from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.arguments.payloads import decode_stored
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import ResultNotStored
+from django_pgjobs.models import CompletedJob
+from django_pgjobs.testing import run_jobs
+
+pytestmark = pytest.mark.django_db
+
+
+class Size(Enum):
+    LARGE = "large"
+
+
+class Plan(TextChoices):
+    FREE = "free"
+
+
+@dataclass
+class Line:
+    name: str
+    size: Size
+
+
+class Invoice(pydantic.BaseModel):
+    total: Decimal
+
+
+Email = pydantic.RootModel[str]
+LINE = Line("ann@example.com", Size.LARGE)
+DATA = {"name": "ann@example.com", "size": "large"}
+
+
+@pytest.fixture
+def returning(declare):
+    """Declare the job again with another return annotation, as a deploy does."""
+
+    def returning(annotation, value=None, **options):
+        def handler():
+            return value
+
+        handler.__annotations__ = {"return": annotation}
+        registry._definitions.pop("tests.returning", None)
+        return declare(name="tests.returning", **options)(handler)
+
+    return returning
+
+
+def finished(job):
+    handle = job.enqueue()
+    run_jobs()
+    return handle
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("encrypt", [False, True])
+def test_handles_parents_and_waits_get_the_object(returning, declare, settings, encrypt):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": encrypt, "ENCRYPT_RESULTS": True}
+    child = returning("Line", LINE)
+    seen = []
+
+    @declare
+    def read(context, job_id, batch_id):
+        seen.extend(context.parents)
+        seen.append(context.wait_for_job("job", job_id))
+        seen.extend(context.wait_for_batch("batch", batch_id))
+
+    job = child.enqueue()
+    batch = enqueue_batch([child.prepare()])
+    read.using(after=[job, batch]).enqueue(job.id, batch.id)
+    seen += [run_jobs()[0], job, get_jobs([job.id])[job.id]]
+
+    assert [reader.result for reader in seen] == [LINE] * 7
+    assert (LINE.name in str(CompletedJob.objects.get(pk=job.id).result)) is not encrypt
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "data", "for_old_releases"),
+    [
+        (Invoice, Invoice(total="1.5"), {"total": Decimal("1.5")}, {"total": Decimal("1.5")}),
+        (list[Line] | None, [LINE], [DATA], [DATA]),
+        (tuple[Line, int], (LINE, 1), (DATA, 1), (DATA, 1)),
+        (Size, Size.LARGE, "large", {"$value": "large"}),
+        (dict[str, Line], {"$value": LINE}, {"$value": DATA}, {"$value": {"$value": DATA}}),
+    ],
+)
+def test_a_process_without_the_code_gets_data(
+    returning, annotation, value, data, for_old_releases
+):
+    declared = returning(annotation, value)
+    job = finished(declared)
+
+    assert job.result == value
+    registry.remove(declared.definition)
+    assert get_job(job.id).result == data
+    returning("Unimported")
+    assert get_job(job.id).result == data
+    assert decode_stored(CompletedJob.objects.get().result) == for_old_releases
+
+
+@pytest.mark.parametrize("exact", [False, True])
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Line, DATA),
+        (Size, "large"),
+        (Plan, "other"),
+        (tuple[Line], (DATA,)),
+        (Line, {"$unkept": {"$unkept": DATA}}),
+    ],
+)
+def test_a_plain_result_stays_plain(returning, settings, exact, annotation, value):
+    settings.PGJOBS = {"EXACT_TYPES": exact, "LEGACY_RESULTS": True}
+
+    assert finished(returning(annotation, value)).result == value
+
+
+@pytest.mark.parametrize(("exact", "kind"), [(False, str), (True, Plan)])
+def test_a_choice_is_a_member_only_with_exact_types(returning, settings, exact, kind):
+    settings.PGJOBS = {"EXACT_TYPES": exact}
+
+    assert type(finished(returning(Plan, Plan.FREE)).result) is kind
+    assert CompletedJob.objects.get().result == "free"
+
+
+class Querying(pydantic.BaseModel):
+    @pydantic.model_validator(mode="after")
+    def fail(self):
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT 1 / 0")
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value"),
+    [
+        (Any, LINE),
+        (Invoice, LINE),
+        (Line, Line("a" * 70_000, Size.LARGE)),
+        (Querying, Querying.model_construct()),
+    ],
+)
+def test_an_object_that_cannot_be_stored_fails_no_job(returning, settings, annotation, value):
+    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+    job = finished(returning(annotation, value, atomic=True))
+
+    assert job.status == "completed"
+    with pytest.raises(ResultNotStored, match="The result"):
+        _ = job.result
+
+
+def test_a_changed_class_affects_only_readers_of_the_result(returning, declare, settings, caplog):
+    settings.PGJOBS = {"EXACT_OUTCOMES": True}
+    job = finished(returning(Line, LINE))
+    returning(Invoice)
+    readers = [job]
+
+    @declare
+    def read(context):
+        readers.extend(pickle.loads(pickle.dumps(context.parents)))  # noqa: S301
+
+    finished(read.using(after=job))
+
+    assert [reader.status for reader in readers] == ["completed"] * 2
+    for reader in readers:
+        with pytest.raises(ResultNotStored, match="no longer fits"):
+            _ = reader.result
+    settings.PGJOBS = {"EXACT_OUTCOMES": False}
+    assert get_job(job.id).result == DATA
+    assert "plain data" in caplog.text
+
+
+@pytest.mark.parametrize(("value", "data"), [(LINE, DATA), (Email(LINE.name), LINE.name)])
+def test_operators_can_see_and_erase_the_data(returning, value, data):
+    job = finished(returning(type(value), value))
+    out = StringIO()
+    call_command("pgjobs_show", job.id, "--json", stdout=out)
+    operations.erase(operations.Person(text=LINE.name))
+
+    assert json.loads(out.getvalue())["result"] == data
+    assert LINE.name not in str(CompletedJob.objects.get().result)
