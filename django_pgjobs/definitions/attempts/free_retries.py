@@ -19,9 +19,18 @@ if TYPE_CHECKING:
 #: The cause that reap_leases.sql counts too. Progress restarts its count, despite its limit.
 SHUTDOWN: Final = "shutdown"
 
+#: The cause when an argument can't be rebuilt from its annotation.
+UNBUILT: Final = "unbuilt"
+
 #: Beyond these, attempts count. An outage interrupts a job once, because nothing is claimed
 #: until it is over. But while only new connections are refused, workers go on claiming.
-_LIMITS: Final = {"interrupted": 5, "refused": 100, "unmigrated": 25, SHUTDOWN: FREE_SHUTDOWNS}
+_LIMITS: Final = {
+    "interrupted": 5,
+    "refused": 100,
+    "unmigrated": 25,
+    UNBUILT: 25,
+    SHUTDOWN: FREE_SHUTDOWNS,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,11 +41,13 @@ class FreeRetry:
         number: Its number among those with the same cause, starting at 1.
         counts: The new value for ``Ending.outages``.
         is_allowed: Whether it is within the limit for its cause.
+        is_first_excess: Whether it is the first one beyond that limit.
     """
 
     number: int
     counts: str
     is_allowed: bool
+    is_first_excess: bool = False
 
 
 def count_retry(context: JobContext, cause: str) -> FreeRetry:
@@ -49,7 +60,8 @@ def count_retry(context: JobContext, cause: str) -> FreeRetry:
     elif has_advanced and cause == SHUTDOWN:
         counts.pop(cause, None)
     number = counts[cause] = counts.get(cause, 0) + 1
-    return FreeRetry(number, json.dumps(counts), number <= _LIMITS.get(cause, number))
+    limit = _LIMITS.get(cause, number)
+    return FreeRetry(number, json.dumps(counts), number <= limit, number == limit + 1)
 
 
 def slowdown(

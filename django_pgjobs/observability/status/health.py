@@ -14,6 +14,7 @@ import psycopg
 
 from ...conf import PgJobsSettings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.attempts.refusals import public_reason
 from ...policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
 from ...store.breakers import BreakerState, read_breakers
@@ -289,13 +290,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             breakers=shown,
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=_read_dead_jobs(connection),
-            refused=list_refused_jobs(
-                connection,
-                fingerprint=NEEDS_NEWER_CODE,
-                within=REFUSED_WITHIN,
-                most=COUNT_AT_MOST,
-                limit=READ_AT_MOST,
-            ),
+            refused=_read_refused_jobs(connection),
             silent=list_unresponsive_workers(
                 connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
             ),
@@ -372,6 +367,20 @@ def read_queue_states(
         if (wait := by_queue.get(state.queue_name))
         else state
         for state in states
+    ]
+
+
+def _read_refused_jobs(connection: Executor) -> list[RefusedJobs]:
+    refused = list_refused_jobs(
+        connection,
+        fingerprint=NEEDS_NEWER_CODE,
+        within=REFUSED_WITHIN,
+        most=COUNT_AT_MOST,
+        limit=READ_AT_MOST,
+    )
+    return [
+        dataclasses.replace(jobs, reason=public_reason(jobs.error_class, jobs.reason))
+        for jobs in refused
     ]
 
 

@@ -23,6 +23,7 @@ from ..run.outcomes.reporting import log
 from ..run.stopping.deadlines import Alarm, DeadlineWatch
 from ..run.stopping.leftovers import leftovers_ended
 from ..watchdog import run_aside
+from .lanes import ClosingExecutor
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions
@@ -99,6 +100,7 @@ def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
         run_time=load.run_time,
         on_exhaustion=needs.on_exhaustion,
         chain=async_chain(needs.settings.whole_middleware, needs.registry),
+        validator_threads=ClosingExecutor(needs.settings.async_threads, "pgjobs-validator"),
     )
 
 

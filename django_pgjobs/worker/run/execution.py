@@ -17,6 +17,7 @@ from __future__ import annotations
 import asyncio
 import decimal
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
@@ -70,6 +71,12 @@ from .stopping.halts import end_calls
 from .stopping.interrupts import release_logging_locks
 from .stopping.leftovers import aend_leftovers, end_leftovers
 from .stopping.programs import track_programs
+from .validators import (
+    call_in_thread,
+    finish_in_thread,
+    may_validate_arguments,
+    may_validate_result,
+)
 
 #: The attempts that share one handler call. The first one represents them in the pool.
 Chunk = Sequence[Attempt]
@@ -244,8 +251,16 @@ class Execution(_Driver):
             return SlotTimer(self.watch, self.grace.total_seconds(), self.on_overdue)
 
 
+@dataclass(kw_only=True)
 class AsyncExecution(_Driver):
-    """Runs attempts concurrently, as tasks of an event loop, whose pool manages connections."""
+    """Runs attempts concurrently, as tasks of an event loop, whose pool manages connections.
+
+    Attributes:
+        validator_threads: Where validators run, so that they don't wait for the long calls of
+            handlers. Without it, they run in the ORM's thread, which has a test's transaction.
+    """
+
+    validator_threads: ThreadPoolExecutor | None = None
 
     async def run(self, first: Attempt) -> None:
         """Like ``Execution.run``. The pool cancels the task to stop its handler."""
@@ -274,6 +289,9 @@ class AsyncExecution(_Driver):
             # Reading from a file storage would block the loop.
             ready = await asyncio.to_thread(_decode_all, definition, chunk)
             set_running_job(chunk[0].running)
+        elif may_validate_arguments(definition, chunk):
+            decode_all = partial(_decode_all, definition, chunk)
+            ready = await call_in_thread(decode_all, self.validator_threads)
         else:
             ready = _decode_all(definition, chunk)
         if starting := needing_start(ready):
@@ -299,7 +317,11 @@ class AsyncExecution(_Driver):
         if chunk[0].is_cut_short:
             await aend_leftovers(chunk[0].running)
             set_running_job(None)
-        self._decide(chunk, result, error)
+        if may_validate_result(chunk[0], result):
+            decide_all = partial(self._decide, chunk, result, error)
+            await finish_in_thread(decide_all, self.validator_threads)
+        else:
+            self._decide(chunk, result, error)
         await asend_signals(chunk)
         if chunk[0].is_cut_short:
             await end_calls(chunk[0].running)

@@ -15,7 +15,7 @@ from datetime import timedelta
 from inspect import unwrap
 from typing import Final
 
-from ....conf import LONGEST_DURATION
+from ....conf import LONGEST_DURATION, get_settings
 from ....definitions.arguments.codec import Typed
 from ....definitions.attempts.context import is_final_error, log_to_store
 from ....definitions.attempts.errors import (
@@ -29,7 +29,8 @@ from ....definitions.attempts.errors import (
     storable,
     traceback_of,
 )
-from ....definitions.attempts.free_retries import count_retry, slowdown
+from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
+from ....definitions.attempts.refusals import describe_unbuilt
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
 from ....definitions.attempts.stderr import with_stderr
 from ....definitions.definition import JobDefinition
@@ -110,7 +111,7 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
         case StorageUnavailable():
             log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
-    return _failed(attempt, error)
+    return _unbuilt(attempt, error) or _failed(attempt, error)
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:
@@ -180,15 +181,9 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
     if (definition := attempt.definition) is None:
         return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.FAILED)
-    is_unbuilt = Typed in map(type, (arguments := attempt.context.arguments).values())
-    if is_unbuilt or isinstance(error, TypeError):
-        mismatch = error if is_unbuilt else definition.find_argument_error(arguments)
-        if mismatch is not None:
-            # The arguments don't match the handler's signature, so none of its code has run.
-            message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
-            log(logging.WARNING, message, str(mismatch).replace("\n", " "), job_id)
-            ending = _postponed(attempt, class_path(mismatch), str(mismatch))
-            return replace(ending, has_started=False)
+    arguments = attempt.context.arguments
+    if isinstance(error, TypeError) and (mismatch := definition.find_argument_error(arguments)):
+        return _until_upcast(attempt, class_path(mismatch), str(mismatch))
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     failure = Ending(
         id=job_id,
@@ -215,6 +210,45 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
     if may_repeat(attempt, failure) and (migration := awaited_migration(chain_of(error))):
         return _until_migrated(attempt, failure, migration)
     return uncounted(attempt, failure, error)
+
+
+def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
+    """Requeue a job whose arguments don't match its handler, so none of its code has run."""
+    message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
+    log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
+    return replace(_postponed(attempt, error_class, problem), has_started=False)
+
+
+def _unbuilt(attempt: Attempt, error: BaseException) -> Ending | None:
+    """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
+
+    The job waits for a deploy, but that can't help if a validator rejects them for good.
+    """
+    definition = attempt.definition
+    if definition is None or Typed not in map(type, attempt.context.arguments.values()):
+        return None
+    job = attempt.job
+    problem = describe_unbuilt(error)
+    retry = count_retry(attempt.context, UNBUILT)
+    if not retry.is_allowed and get_settings().exact_types:
+        return Ending(
+            id=job.id,
+            fence_token=job.fence_token,
+            outcome=Outcome.FAILED,
+            may_retry=False,
+            error_class=class_path(error),
+            error_message=storable(problem, MAX_MESSAGE),
+            traceback=traceback_of(error),
+            fingerprint=_fingerprint(definition, error),
+        )
+    if retry.is_first_excess:
+        message = (
+            "The job's arguments still can't be rebuilt after %s retries, and it is requeued "
+            "without limit. With PGJOBS['EXACT_TYPES'], it would be dead now, and could be "
+            "redriven: id=%s name=%s"
+        )
+        log(logging.WARNING, message, retry.number - 1, job.id, job.job_name)
+    return replace(_until_upcast(attempt, class_path(error), problem), outages=retry.counts)
 
 
 def _fingerprint(definition: JobDefinition, error: BaseException) -> str:

@@ -1,0 +1,29 @@
+"""Why a worker can't run a job, in words that health, alerts and all staff may see.
+
+Workers of 0.9 quote values when they can't rebuild an argument: a validator's message, or a dict's
+key. Newer workers quote none, and their messages start differently.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ...exceptions import InvalidPayload
+from .errors import message_of
+
+_UNBUILT: Final = "The stored arguments don't fit their annotations."
+
+_START_IN_0_9: Final = "The argument "
+
+
+def describe_unbuilt(error: BaseException) -> str:
+    """Return the message to store for arguments that could not be rebuilt."""
+    return f"{_UNBUILT} {message_of(error)}" if isinstance(error, InvalidPayload) else _UNBUILT
+
+
+def public_reason(error_class: str | None, message: str) -> str:
+    """Return the stored message of a refused attempt, unless it may quote an argument."""
+    is_about_arguments = (error_class or "").endswith(f".{InvalidPayload.__name__}")
+    if is_about_arguments and message.startswith(_START_IN_0_9):
+        return _UNBUILT
+    return message
