@@ -146,7 +146,7 @@ GRANT SELECT ON enqueue_quotas TO :"reader";
 GRANT SELECT (job_id, tenant_id, fence_token, started_at, finished_at, claim, generation, attempt, job_name, queue_name, worker_id, outcome, error_class, fingerprint, release) ON job_attempts TO :"reader";
 GRANT SELECT (id, created_at, outsiders, purged, is_closed) ON job_batches TO :"reader";
 GRANT SELECT (job_id, fence_token, after_step, saved_at) ON job_cursors TO :"reader";
-GRANT SELECT (job_id, parent_id, is_batch, wants, status, fingerprint) ON job_dependencies TO :"reader";
+GRANT SELECT (job_id, parent_id, is_batch, wants, status, fingerprint, parent_name) ON job_dependencies TO :"reader";
 GRANT SELECT ON job_hooks TO :"reader";
 GRANT SELECT (tenant_id, job_name, job_id, taken_at, expires_at) ON job_keys TO :"reader";
 GRANT SELECT (place, job_id) ON job_places TO :"reader";

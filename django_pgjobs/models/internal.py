@@ -171,6 +171,7 @@ class JobDependency(InternalModel):
     status = JobStatusField(null=True)
     fingerprint = models.TextField(null=True)
     result = models.JSONField(null=True)
+    parent_name = models.TextField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "job_dependencies"

@@ -119,7 +119,8 @@ noted AS (
     UPDATE job_dependencies
     SET status = purged.status,
         fingerprint = purged.fingerprint,
-        result = purged.result
+        result = purged.result,
+        parent_name = purged.job_name
     FROM purged
     WHERE job_dependencies.parent_id = purged.id
         AND job_dependencies.status IS NULL

@@ -25,7 +25,7 @@ NAMES = re.findall(
     maintenance_leader.name pgjobs_celery_bus.exchange pgjobs_celery_bus.sender
     pgjobs_celery_results.key pgjobs_celery_revocations.key pgjobs_declarations.group_by
     pgjobs_declarations.key_defaults pgjobs_declarations.unique_by pgjobs_environment.name
-    django_migrations.app django_migrations.name
+    django_migrations.app django_migrations.name job_dependencies.parent_name
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 

@@ -13,6 +13,8 @@ CREATE TABLE job_dependencies (
     result       jsonb,
     -- Tells a fallback that was not needed from a job that failed.
     fingerprint  text,
+    -- Its handler's return annotation rebuilds the result.
+    parent_name  text,
 
     CONSTRAINT job_dependencies_pkey PRIMARY KEY (job_id, parent_id),
     CONSTRAINT job_dependencies_wants CHECK (wants IN ('success', 'failure', 'end'))

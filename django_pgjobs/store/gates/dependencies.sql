@@ -460,14 +460,14 @@ WHERE @is_unfinished(missed.id)
 -- The status is null if a job is no longer in the history and its outcome was not saved.
 -- Index   jobs_completed_pkey; jobs_completed_batch in every partition
 WITH edges AS MATERIALIZED (
-    SELECT parent_id, is_batch, status, result FROM job_dependencies WHERE job_id = %(job_id)s::bigint
+    SELECT parent_id, is_batch, status, result, parent_name FROM job_dependencies WHERE job_id = %(job_id)s::bigint
 )
 SELECT edge.parent_id AS id,
-    coalesce(ended.job_name, '') AS name,
+    coalesce(ended.job_name, edge.parent_name, '') AS name,
     coalesce(ended.status, edge.status) AS status,
     coalesce(ended.result, edge.result)::text AS result,
     ended.error_message AS error
-FROM (SELECT parent_id, status, result FROM edges WHERE NOT is_batch) AS edge
+FROM (SELECT parent_id, status, result, parent_name FROM edges WHERE NOT is_batch) AS edge
 -- Unlike LEFT JOIN, this is never a nested loop, which would be quadratic in the number of parents.
 FULL JOIN @finished_rows(ARRAY(SELECT parent_id FROM edges WHERE NOT is_batch)) AS ended ON ended.id = edge.parent_id
 UNION ALL
@@ -502,18 +502,21 @@ WITH successors AS (
 UPDATE job_dependencies
 SET status = parent.status,
     fingerprint = parent.fingerprint,
-    result = parent.result
+    result = parent.result,
+    parent_name = parent.job_name
 FROM (
     SELECT jobs_completed.id,
         jobs_completed.status,
         jobs_completed.fingerprint,
-        jobs_completed.result
+        jobs_completed.result,
+        jobs_completed.job_name
     FROM jobs_completed
     WHERE @is_in_partition(jobs_completed)
     UNION ALL
     SELECT jobs_completed.batch_id,
         jobs_completed.status,
         jobs_completed.fingerprint,
+        NULL,
         NULL
     FROM jobs_completed
     WHERE @is_in_partition(jobs_completed)

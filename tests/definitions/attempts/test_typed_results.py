@@ -22,7 +22,9 @@ from django_pgjobs.definitions.arguments.payloads import decode_stored
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import ResultNotStored
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.testing import run_jobs
+from django_pgjobs.store.gates.dependencies import keep_parents
+from django_pgjobs.testing import advance, run_jobs
+from tests.factories import server_now
 
 pytestmark = pytest.mark.django_db
 
@@ -197,3 +199,25 @@ def test_operators_can_see_and_erase_the_data(returning, value, data):
 
     assert json.loads(out.getvalue())["result"] == data
     assert LINE.name not in str(CompletedJob.objects.get().result)
+
+
+@pytest.mark.parametrize("cause", ["purge", "retention"])
+def test_a_parent_that_has_left_the_history_is_still_rebuilt(returning, declare, cause):
+    @declare
+    def read(context) -> Line:
+        return context.parents[0].result
+
+    parent = returning(Line, LINE).enqueue()
+    child = read.using(after=parent, delay=60).enqueue()
+    run_jobs()
+    if cause == "purge":
+        operations.purge([parent.id])
+    else:
+        keep_parents(connection, starts_at=None, ends_at=server_now())
+        with connection.cursor() as cursor:
+            cursor.execute("DELETE FROM jobs_completed")
+    assert not CompletedJob.objects.exists()
+    advance(60)
+    run_jobs()
+
+    assert child.result == LINE

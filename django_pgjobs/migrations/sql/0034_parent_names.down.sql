@@ -1,0 +1,3 @@
+-- Reverses 0034_parent_names.
+
+ALTER TABLE job_dependencies DROP COLUMN parent_name;
