@@ -6,8 +6,8 @@ import dataclasses
 import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from datetime import timedelta
-from functools import cache
 from typing import Any, ClassVar, cast
 
 from ..conf import get_settings
@@ -15,11 +15,12 @@ from ..exceptions import InvalidHandler, InvalidPayload
 from ..parsing import convert_durations, make_plain, plain
 from ..parsing.suggestions import suggest
 from ..store.enqueue import KeyPolicy
-from .arguments.codec import Typed, untagged
-from .arguments.objects import classes_in, rebuild, to_data, to_storable, without_values
+from .arguments.builders import by_name_option
+from .arguments.codec import Typed
+from .arguments.inputs import from_upcast
+from .arguments.objects import rebuild, to_storable, without_values
 from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
-    annotation_of,
     check_function,
     check_signature,
     context_parameter_of,
@@ -187,6 +188,11 @@ class JobDefinition:
         return self.is_foreign and self.max_attempts == 1
 
     @property
+    def receiver(self) -> Callable[..., Any]:
+        """The schema or else the handler: its annotations describe the arguments."""
+        return self.schema or self.function
+
+    @property
     def takes_context(self) -> bool:
         """Whether the handler's first parameter is a JobContext."""
         return self.context_parameter is not None
@@ -232,28 +238,26 @@ class JobDefinition:
         """
         if self.upcast is None or version >= self.payload_version:
             return arguments
-        plain = {name for name, value in arguments.items() if not isinstance(value, Typed)}
-        if has_typed := len(plain) < len(arguments):
-            arguments = {name: untagged(value) for name, value in arguments.items()}
-        upcasted = self.upcast(arguments, version)
+        # A copy shows what upcast has changed in place.
+        data = {
+            name: deepcopy(value.data) if isinstance(value, Typed) else value
+            for name, value in arguments.items()
+        }
+        upcasted = self.upcast(data, version)
         if not isinstance(upcasted, dict):
             raise InvalidHandler(
                 f"The upcast function of {self.name!r} must return a dict of arguments, "
                 f"not {upcasted!r}."
             )
-        # It may have renamed an argument that is to be rebuilt.
-        for name in upcasted.keys() - plain if has_typed else ():
-            if classes_in(annotation_of(cast(Any, self.schema or self.function), name)):
-                upcasted[name] = Typed(to_data(upcasted[name]))
-        return upcasted
+        return from_upcast(self.receiver, upcasted, arguments)
 
     def storable(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Replace models, dataclasses and enum members with data, or raise InvalidPayload."""
-        return {k: to_storable(self.schema or self.function, k, v) for k, v in arguments.items()}
+        return {k: to_storable(self.receiver, k, v) for k, v in arguments.items()}
 
     def rebuilt(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Reverse ``storable``, or raise InvalidPayload if the data no longer fits."""
-        return {k: rebuild(self.schema or self.function, k, v) for k, v in arguments.items()}
+        return {k: rebuild(self.receiver, k, v) for k, v in arguments.items()}
 
     def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Return the arguments by name, validated against the signature and the schema.
@@ -364,19 +368,13 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
             valid = schema(**arguments)
             return {field.name: getattr(valid, field.name) for field in dataclasses.fields(schema)}
         # Otherwise a field with an alias ignores its name, and silently gets its default.
-        options = {"by_name": True} if _validates_by_name(cast(Any, schema)) else {}
+        options = by_name_option(cast(Any, schema))
         dumped: dict[str, Any] = schema.model_validate(arguments, **options).model_dump()
     except (TypeError, ValueError) as error:
         raise InvalidPayload(
             f"The arguments of {name} do not satisfy {schema.__name__}: {without_values(error)}"
         ) from None
     return dumped
-
-
-@cache
-def _validates_by_name(schema: Any) -> bool:
-    """Return whether a model has this option of pydantic 2.11."""
-    return "by_name" in read_signature(schema.model_validate).parameters
 
 
 def _reject(definition: JobDefinition, problems: list[str]) -> None:

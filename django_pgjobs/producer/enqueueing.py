@@ -14,10 +14,10 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_of
 from ..definitions.arguments.files import offload
-from ..definitions.arguments.payloads import encode_payload
+from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
-from ..exceptions import InvalidPayload, PayloadNotStored, StorageUnavailable
+from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..schema.job_columns import DECLARED, fields_of
 from ..store.enqueue import (
     InsertedJob,
@@ -72,10 +72,7 @@ def new_job(
     is_big = conf.payload_storage is not None or definition.is_foreign or definition.large_payload
     setting = "MAX_STORED_PAYLOAD_BYTES" if is_big else "MAX_PAYLOAD_BYTES"
     limit = conf.max_stored_payload_bytes if is_big else conf.max_payload_bytes
-    try:
-        payload = encode_payload(arguments, max_bytes=limit, setting=setting)
-    except InvalidPayload:
-        payload = encode_payload(definition.storable(arguments), max_bytes=limit, setting=setting)
+    payload = encode_call(definition.receiver, arguments, max_bytes=limit, setting=setting)
     tenant = default_tenant() if options.tenant is None else options.tenant
     # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(

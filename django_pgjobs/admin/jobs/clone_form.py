@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import files_of
+from ...definitions.arguments.inputs import from_person
 from ...definitions.arguments.masking import REDACTED, mask_arguments
 from ...definitions.arguments.typed_text import read_argument, text_of
 from ...definitions.definition import JobDefinition
@@ -53,7 +54,8 @@ class ArgumentsForm(forms.Form):
             raise forms.ValidationError(
                 _("This job is not registered in this process. Is its app in INSTALLED_APPS?")
             )
-        arguments = self._read_files()
+        in_files = self._read_files()
+        arguments: dict[str, Any] = {}
         for name in self.fields:
             if name not in self.errors:
                 try:
@@ -64,6 +66,8 @@ class ArgumentsForm(forms.Form):
                     self.add_error(name, error)
         if not self.errors:
             try:
+                entered = from_person(self.definition.receiver, arguments, self.original)
+                arguments = in_files | entered
                 self.definition.bind((), self.definition.rebuilt(arguments))
             except InvalidPayload as error:
                 raise forms.ValidationError(str(error)) from None
@@ -90,8 +94,7 @@ class ArgumentsForm(forms.Form):
             )
         if not text:
             return {name: ""} if isinstance(current, str) else {}
-        function = definition.schema or definition.function
-        return {name: read_argument(function, name, text, current)}
+        return {name: read_argument(definition.receiver, name, text, current)}
 
 
 class CloneForm(ArgumentsForm):

@@ -19,7 +19,7 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ...celery.messages import TASK_ID
-from ...definitions.arguments.codec import ARRAY_TAGS, INT_KEYS, TYPED
+from ...definitions.arguments.codec import ARRAY_TAGS, INT_KEYS, NOTED, TYPED
 from ...definitions.arguments.payloads import stored_forms
 from ...models import CompletedJob, JobAttempt
 from ...parsing import ParseError, parse_date, parse_datetime, parse_time
@@ -184,7 +184,7 @@ def _paths(names: Sequence[str]) -> list[str]:
     if not names:
         return ["strict $.**"]
     tagged = [key for name in names for key in ([INT_KEYS, name] if name.isdecimal() else [name])]
-    paths = (names, tagged, [names[0], TYPED, *names[1:]])
+    paths = (names, tagged, [names[0], TYPED, *names[1:]], [names[0], TYPED, NOTED, *names[1:]])
     return sorted({".".join(["$", *map(json.dumps, keys)]) for keys in paths})
 
 

@@ -23,6 +23,7 @@ from ...definitions.arguments.encryption import (
     encrypted_names,
     upcast_arguments,
 )
+from ...definitions.arguments.inputs import from_person, from_schedule
 from ...definitions.arguments.payloads import decode_payload, decode_stored, encode_payload
 from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES
@@ -198,10 +199,13 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             if "payload" in self.changed_data:
                 # Not from the JSON above, which has lost the digits of decimals.
                 typed = {name: decode_stored(payload[name]) for name in arguments}
-                arguments = read_arguments(definition.schema or definition.function, typed)
+                arguments = read_arguments(definition.receiver, typed)
             is_same_job = self.instance.job_name == definition.name and not self._problem
             stored = decode_payload(json.dumps(self._payload)) if is_same_job else {}
-            arguments = definition.bind_again(arguments, stored)
+            arguments = from_person(definition.receiver, arguments, stored)
+            arguments = from_schedule(
+                definition.receiver, definition.bind_again(arguments, stored)
+            )
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))

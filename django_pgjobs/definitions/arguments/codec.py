@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, is_dataclass
+from dataclasses import dataclass, field, is_dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -32,6 +32,11 @@ _FOLD: Final = "[fold=1]"
 
 UNKEPT: Final = "$unkept"
 TYPED: Final = "$typed"
+#: Only inside TYPED: its data with notes, and a dict with keys of any type.
+NOTED: Final = "$noted"
+PAIRS: Final = "$pairs"
+#: The only note that counts for a job's keys.
+FINGERPRINT: Final = "@fingerprint"
 
 TUPLE: Final = "$tuple"
 SET: Final = "$set"
@@ -46,7 +51,10 @@ COLLECTION_TAGS: Final = (*ARRAY_TAGS, INT_KEYS)
 _NUMERIC: Final = re.compile("'*-?[0-9]+")
 
 _HINTS: Final[dict[type, str]] = {bytes: "Pass a string instead, such as base64."}
-_ANNOTATE: Final = "A dataclass, enum or pydantic model needs an annotation, imported at run time."
+_ANNOTATE: Final = (
+    "A job's own parameter or result needs an annotation with this class, imported at run time."
+)
+_ELSEWHERE: Final = "In a step, an event or anywhere else, use"
 
 Path = tuple[Any, ...]
 
@@ -56,9 +64,23 @@ class Typed:
     """The data of an argument that is to be rebuilt from its annotation. See ``objects``."""
 
     data: Any
+    #: What else it takes to get the same object.
+    notes: dict[str, Any] = field(default_factory=dict)
 
     def __repr__(self) -> str:
         return repr(self.data)
+
+
+class EnteredFloat(float):
+    """A number from JSON that remembers its digits, in case the handler wants a Decimal."""
+
+    text: str
+
+
+class _TypedName(str):
+    """The start of a path that leads into Typed."""
+
+    __slots__ = ()
 
 
 def untagged(value: Any) -> Any:
@@ -122,6 +144,8 @@ def _encode_members(value: set[Any] | frozenset[Any], path: Path) -> list[Any]:
 
 def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
     _check_depth(path)
+    if type(path[0]) is _TypedName and not all(map(_is_plain_key, value)):
+        return {PAIRS: _encode_list(map(list, value.items()), path)}
     encoded: dict[Any, Any] = {}
     has_int_keys = False
     for key, item in value.items():
@@ -138,6 +162,17 @@ def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
     if len(encoded) == 1 and next(iter(encoded)).startswith("$"):
         return {"$dict": encoded}
     return encoded
+
+
+def _encode_typed(value: Typed, path: Path) -> dict[str, Any]:
+    path = (_TypedName(path[0]), *path[1:])
+    data = to_json(value.data, path)
+    return {TYPED: {NOTED: [data, to_json(value.notes, path)]} if value.notes else data}
+
+
+def _is_plain_key(key: Any) -> bool:
+    key = from_numpy(key)
+    return isinstance(key, str | int | Promise) and not isinstance(key, bool)
 
 
 def _plain_key(key: Any, path: Path) -> str | int:
@@ -225,7 +260,7 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
     timedelta: lambda value, path: {"$timedelta": [value.days, value.seconds, value.microseconds]},
     Decimal: _encode_decimal,
     UUID: lambda value, path: {"$uuid": str(value)},
-    Typed: lambda value, path: {TYPED: to_json(value.data, path)},
+    Typed: _encode_typed,
 }
 
 
@@ -256,10 +291,16 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     for base, encoder in _ENCODERS.items():
         if isinstance(value, base):
             return encoder
-    hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")
-    if is_dataclass(value) or hasattr(type(value), "model_fields"):
-        hint = _ANNOTATE
-    raise _invalid(path, f"is a {type(value).__name__}, which cannot be stored. {hint}")
+    kind = type(value)
+    raise _invalid(path, f"is a {kind.__name__}, which cannot be stored. {_advice_for(kind)}")
+
+
+def _advice_for(kind: type) -> str:
+    if hasattr(kind, "model_fields"):
+        return f'{_ANNOTATE} {_ELSEWHERE} .model_dump(mode="json").'
+    if is_dataclass(kind):
+        return f"{_ANNOTATE} {_ELSEWHERE} dataclasses.asdict()."
+    return _HINTS.get(kind, "Pass plain data, or the primary key of a row that holds it.")
 
 
 def _check_depth(path: Path) -> None:
@@ -307,6 +348,14 @@ def _decode_items(items: Any) -> list[Any]:
     return [from_json(item) for item in items]
 
 
+def _decode_typed(encoded: Any) -> Typed:
+    tag, content = split_tag(encoded)
+    if tag != NOTED:
+        return Typed(from_json(encoded))
+    data, notes = _decode_items(content)
+    return Typed(data, dict(notes))
+
+
 def _decode_datetime(text: str) -> datetime:
     if text.endswith(_FOLD):
         return datetime.fromisoformat(text.removesuffix(_FOLD)).replace(fold=1)
@@ -333,7 +382,8 @@ _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     "$timedelta": lambda parts: timedelta(*parts),
     "$decimal": Decimal,
     "$uuid": UUID,
-    TYPED: lambda data: Typed(from_json(data)),
+    TYPED: _decode_typed,
+    PAIRS: lambda pairs: dict(_decode_items(pairs)),
     "$dict": lambda items: {key: from_json(item) for key, item in items.items()},
     TUPLE: lambda items: tuple(_decode_items(items)),
     SET: lambda items: set(_decode_items(items)),

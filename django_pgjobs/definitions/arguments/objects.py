@@ -1,152 +1,276 @@
-"""Store pydantic models, dataclasses and enum members as data, and rebuild them by annotation."""
+"""Store pydantic models, dataclasses and enum members as data, and rebuild them by annotation.
+
+A handler gets the object that the caller passed. To ensure that, the enqueue builds a copy from
+the data and compares their state. If the data isn't enough, it is stored with *notes*:
+
+- ``@lenient``: it takes the LenientBuilder.
+- ``@patches``: the attributes to set afterward. See ``patches``.
+- ``@snapshot``: the whole value, if it can't be built at all. See ``snapshots``.
+- ``@fingerprint``: an addition to its keys, if an unequal object may have the same data.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import logging
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import fields, is_dataclass
-from enum import Enum, EnumType
-from itertools import cycle
-from types import UnionType
-from typing import Any, Final, Union, get_args, get_origin, get_type_hints
+from functools import lru_cache
+from typing import Any, Final
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload
-from .codec import Typed, from_json, to_json
-from .payloads import encode_payload
+from .attributes import ABSENT, find_change, is_equal, is_plain, members_in, to_data
+from .builders import Builder, LenientBuilder, Misfit
+from .catalogs import Catalog, catalog_of, classes_in, lacks_objects, name_of
+from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
+from .patches import Comparison, apply_patches, carry_patches, without_derived
+from .payloads import reject_huge
 from .signatures import annotation_of
+from .snapshots import Snapshots, fingerprint
+from .typed_text import read_value
 
-_COLLECTIONS: Final = (list, tuple, set, frozenset)
+__all__ = [
+    "classes_in",
+    "edited",
+    "for_many_runs",
+    "rebuild",
+    "rebuild_input",
+    "to_data",
+    "to_storable",
+    "warn_of_inexact",
+    "without_patches",
+    "without_values",
+]
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+_LENIENT: Final = "@lenient"
+_PATCHES: Final = "@patches"
+_SNAPSHOT: Final = "@snapshot"
+#: The data comes from a person or from ``upcast``, so its scalars may still be text.
+_ENTERED: Final = "@entered"
+#: The data was edited, and the former notes don't apply to it.
+_LOST: Final = "@lost"
 
 
 def to_storable(function: Callable[..., Any], name: str, value: Any) -> Any:
-    """Return an object as Typed, unless it can be stored as it is or its annotation lacks it."""
-    with suppress(InvalidPayload):
-        encode_payload({name: value}, max_bytes=get_settings().max_stored_payload_bytes)
+    """Return an object as Typed, unless it can be stored as it is or its annotation lacks it.
+
+    Raises:
+        InvalidPayload: the object is far too large, or would not arrive as it is.
+    """
+    conf = get_settings()
+    reject_huge({name: value}, conf.max_stored_payload_bytes, "MAX_STORED_PAYLOAD_BYTES")
+    if is_plain(value) and next(members_in(value), None) is None:
         return value
-    if not classes_in(annotation_of(function, name)):
+    catalog = catalog_of(annotation_of(function, name))
+    if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
-    with suppress(RecursionError):
-        typed = from_json(to_json(Typed(to_data(value)), (name,)))
-        if rebuild(function, name, typed) == value:
-            return typed
-    problem = "would not arrive equal. Compare its types with the annotations, and its validators."
-    raise InvalidPayload(f"The argument {name} {problem}", argument=name)
+    for problem in catalog.problems[:1]:
+        _report(function, name, f"may not arrive as it was passed: {problem}.")
+    try:
+        return _to_typed(function, name, value, catalog)
+    except RecursionError:
+        raise _invalid(name, f"refers to itself, or is deeper than {MAX_DEPTH} levels.") from None
+
+
+def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> bool:
+    if not is_plain(value):
+        return False
+    if not any(name_of(type(member)) in catalog.classes for member in members_in(value)):
+        return True
+    if not get_settings().exact_types:
+        warn_of_inexact(function, name, "arrives with a plain value in place of its enum member.")
+    return not get_settings().exact_types
+
+
+def _to_typed(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> Typed:
+    annotation = annotation_of(function, name)
+    stored = to_json(Typed(to_data(value)), (name,))
+    built, notes = _build_copy(name, value, stored, annotation)
+    arrives_equal = is_equal(built, value)
+    is_tolerated = arrives_equal and not get_settings().exact_types
+    if not arrives_equal:
+        notes[FINGERPRINT] = fingerprint(value)
+    data = from_json(stored).data
+    closest = None
+    where = find_change(value, built)
+    reason = "Compare its types with the annotations."
+    try:
+        for additions in _ways_to_store(value, built, catalog, keeps_equal=is_tolerated):
+            typed = Typed(data, notes | additions)
+            if additions:
+                copy = _rebuild(from_json(to_json(typed, (name,))), annotation)
+                where = find_change(value, copy)
+            if where is None:
+                return typed
+            if is_tolerated:
+                closest = typed
+                break
+    except (TypeError, ValueError, AttributeError, InvalidPayload) as error:
+        reason = f"The cause is that {_describe(error, catalog)}"
+    problem = f"would not arrive equal in type and state: {name}{where or ''} changes. {reason}"
+    if not is_tolerated:
+        raise _invalid(name, problem)
+    warn_of_inexact(function, name, problem)
+    return closest or Typed(data, notes)
+
+
+def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[Any, dict[str, Any]]:
+    """Return what a worker would build from the data alone, and the notes that it would need."""
+    # Validators may raise anything, and may change the data that they are given.
+    with suppress(Exception):
+        return Builder().build(from_json(stored).data, annotation), {}
+    try:
+        return LenientBuilder().build(from_json(stored).data, annotation), {_LENIENT: True}
+    except Exception as error:
+        if lacks_objects(value, annotation):
+            # The caller has passed the wrong type.
+            problem = _describe(error, catalog_of(annotation))
+            raise _invalid(name, f"cannot be rebuilt: {problem}") from None
+    return ABSENT, {}
+
+
+def _ways_to_store(
+    value: Any, built: Any, catalog: Catalog, *, keeps_equal: bool
+) -> Iterator[dict[str, Any]]:
+    """Yield the notes that may complete the data, the smaller ones first."""
+    snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
+    comparison = Comparison(snapshots, keeps_equal=keeps_equal)
+    if comparison.compare(value, built, []):
+        yield {_PATCHES: comparison.patches} if comparison.patches else {}
+    yield {_SNAPSHOT: snapshots.take(value)}
+
+
+def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
+    """Return only an object's data, if that gives an equal object and ``EXACT_TYPES`` is off."""
+    has_notes = isinstance(value, Typed) and value.notes
+    if not has_notes or value.notes.keys() - {_PATCHES, _SNAPSHOT} or get_settings().exact_types:
+        return value
+    warn_of_inexact(function, name, f"keeps only the fields it is built from, because {reason}.")
+    return Typed(value.data)
+
+
+def for_many_runs(function: Callable[..., Any], name: str, typed: Typed) -> Any:
+    """Let each run of a schedule derive an object's attributes, such as today's date, itself."""
+    notes = dict(typed.notes)
+    if patches := without_derived(notes.pop(_PATCHES, [])):
+        notes[_PATCHES] = patches
+    return without_patches(function, name, Typed(typed.data, notes), "it is in a schedule")
+
+
+def edited(function: Callable[..., Any], name: str, data: Any, former: Any = None) -> Typed:
+    """Tag data from a person or from ``upcast``. ``former`` is what it was made from."""
+    notes = former.notes if isinstance(former, Typed) else {}
+    if isinstance(former, Typed) and former.data == data:
+        return Typed(data, notes)
+    kept: dict[str, Any] = {_LENIENT: True} if _LENIENT in notes else {}
+    if get_settings().exact_types:
+        kept[_ENTERED] = True
+    patches = carry_patches(notes[_PATCHES], former.data, data) if _PATCHES in notes else []
+    if patches:
+        kept[_PATCHES] = patches
+    elif patches is None or notes.keys() & {_SNAPSHOT, _LOST}:
+        if FINGERPRINT in notes or get_settings().exact_types:
+            kept[_LOST] = True
+        else:
+            warn_of_inexact(function, name, "was edited, and lost attributes that aren't data.")
+    return Typed(data, kept)
 
 
 def rebuild(function: Callable[..., Any], name: str, value: Any) -> Any:
-    """Reverse :func:`to_storable`. An untagged value is never converted, so a dict stays one."""
+    """Reverse :func:`to_storable`. An untagged value is never converted, so a dict stays one.
+
+    Raises:
+        InvalidPayload: the data doesn't fit. The message has no part of the data.
+    """
+    return _rebuild_or_explain(function, name, value, _describe)
+
+
+def rebuild_input(function: Callable[..., Any], name: str, value: Any) -> Any:
+    """Like ``rebuild``, with validators' messages, for the person who has entered the data."""
+    return _rebuild_or_explain(function, name, value, lambda error, _: without_values(error))
+
+
+def _rebuild_or_explain(
+    function: Callable[..., Any],
+    name: str,
+    value: Any,
+    explain: Callable[[Exception, Catalog], str],
+) -> Any:
     if not isinstance(value, Typed):
         return value
-    try:
-        if (annotation := annotation_of(function, name)) is not None:
-            return _build(value.data, annotation)
-        problem = "the parameter is missing, or its class is not imported at run time."
-    except Exception as error:
-        problem = without_values(error)
-    raise InvalidPayload(f"The argument {name} cannot be rebuilt: {problem}", argument=name)
+    problem = "the parameter is missing, or its class is not imported at run time."
+    if (annotation := annotation_of(function, name)) is not None:
+        try:
+            return _rebuild(value, annotation)
+        except Exception as error:
+            problem = explain(error, catalog_of(annotation))
+    # Outside the except block, so that no traceback has the original error.
+    raise _invalid(name, f"cannot be rebuilt: {problem}")
 
 
-def classes_in(annotation: Any) -> list[Any]:
-    """Return the models, dataclasses and enums that an annotation names."""
-    kind = get_origin(annotation) or annotation
-    if isinstance(kind, EnumType) or is_dataclass(kind) or hasattr(kind, "model_fields"):
-        return [kind]
-    return [one for part in get_args(annotation) for one in classes_in(part)]
+def _rebuild(typed: Typed, annotation: Any) -> Any:
+    notes = typed.notes
+    if not notes or not (catalog := catalog_of(annotation)).has_objects:
+        return Builder().build(typed.data, annotation)
+    if _LOST in notes:
+        raise Misfit(
+            "its data was changed, but the object has state that the data lacks. "
+            "Enqueue a new job, or return the object itself from upcast."
+        )
+    if _SNAPSHOT in notes:
+        return Snapshots(catalog).restore(notes[_SNAPSHOT])
+    builder = LenientBuilder() if _LENIENT in notes else Builder()
+    if _ENTERED in notes:
+        builder = LenientBuilder(read_value)
+    built = builder.build(typed.data, annotation)
+    apply_patches(built, notes.get(_PATCHES, []), Snapshots(catalog))
+    return built
 
 
-def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any:
-    """Replace models and dataclasses with dicts, and enum members with their values."""
-    if isinstance(value, Enum):
-        return to_data(value.value)
-    if hasattr(kind := type(value), "model_fields"):
-        return _data_of_model(value)
-    if is_dataclass(kind):
-        names = [one.name for one in fields(kind) if one.init]
-        return {name: to_data(getattr(value, name), leaf) for name in names}
-    if kind is dict:
-        return {to_data(key, leaf): to_data(item, leaf) for key, item in value.items()}
-    return kind(to_data(item, leaf) for item in value) if kind in _COLLECTIONS else leaf(value)
-
-
-def _data_of_model(model: Any) -> Any:
-    # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
-    if getattr(model, "__pydantic_root_model__", False):
-        return to_data(model.root, _data_of_field)
-    data, declared = {}, type(model).model_fields
-    for name, item in model:
-        if name in model.model_fields_set or not _stays_unset(declared.get(name), item):
-            alias = getattr(declared.get(name), "validation_alias", None)
-            data[alias if isinstance(alias, str) else name] = to_data(item, _data_of_field)
-    return data
-
-
-def _stays_unset(field: Any, item: Any) -> bool:
-    """Return whether a field's default gives ``item`` again. A Literal may tell models apart."""
-    if field is None or get_args(field.annotation) == (item,):
-        return False
-    is_empty = field.default_factory in (dict, *_COLLECTIONS) and not item
-    return is_empty or bool(item == field.default)
-
-
-def _check_kept(stored: Any, rebuilt: Any) -> None:
-    """Raise TypeError if a model has ignored stored data, as it would after a field's rename."""
-    if isinstance(stored, dict) and isinstance(rebuilt, dict):
-        for name in set(map(str, stored)).difference(map(str, rebuilt)):
-            raise TypeError(f"its class has no field {name!r}.")
-        stored, rebuilt = list(stored.values()), list(map(rebuilt.get, stored))
-    if isinstance(stored, list | tuple) and isinstance(rebuilt, list | tuple):
-        for pair in zip(stored, rebuilt, strict=False):
-            _check_kept(*pair)
-
-
-def _data_of_field(value: Any) -> Any:
-    """Return pydantic's JSON for what we can't store, such as a URL. It would mask a secret."""
-    from pydantic_core import to_jsonable_python  # noqa: PLC0415
-
-    with suppress(InvalidPayload):
-        to_json(value, ("field",))
-        return value
-    with suppress(Exception):
-        if not hasattr(value, "get_secret_value"):
-            return to_jsonable_python(value, serialize_unknown=True)
-    return value
-
-
-def _build(data: Any, annotation: Any) -> Any:  # noqa: PLR0911
-    if data is None or not (classes := classes_in(annotation)):
-        return data
-    kind, parts = get_origin(annotation) or annotation, get_args(annotation)
-    if kind in (Union, UnionType):
-        return _build_first(data, *filter(classes_in, parts))
-    if kind not in classes and isinstance(data, dict):
-        return {_build(key, parts[0]): _build(item, parts[1]) for key, item in data.items()}
-    if kind not in classes and type(data) in _COLLECTIONS:
-        return type(data)(map(_build, data, cycle(one for one in parts if one is not ...)))
-    if isinstance(kind, type) and is_dataclass(kind) and isinstance(data, dict):
-        hints = get_type_hints(kind)
-        return kind(**{name: _build(item, hints.get(name)) for name, item in data.items()})
-    if hasattr(kind, "model_fields"):
-        _check_kept(data, to_data(model := kind.model_validate(data, strict=False)))
-        return model
-    with suppress(ValueError):
-        # An enum's own error quotes the value, which may be confidential.
-        if isinstance(kind, EnumType):
-            return kind(data)
-    raise TypeError(f"this {type(data).__name__} is not a valid {kind.__name__}.")
-
-
-def _build_first(data: Any, *members: Any) -> Any:
-    """Build the first member of a union that the data fits."""
-    for member in members[:-1]:
-        with suppress(TypeError, ValueError):
-            return _build(data, member)
-    return _build(data, members[-1])
+def _describe(error: Exception, catalog: Catalog) -> str:
+    """Describe an error only in the words of the code: classes, fields and kinds of errors."""
+    if isinstance(error, Misfit):
+        return str(error)
+    if not (details := _details_of(error)):
+        return f"constructing it raised {type(error).__name__}."
+    problems = []
+    for detail in details:
+        path = ".".join(part if part in catalog.names else "*" for part in detail["loc"])
+        problem = "Field required" if detail["type"] == "missing" else detail["type"]
+        problems.append(f"{path}: {problem}" if path else problem)
+    return "; ".join(dict.fromkeys(problems))
 
 
 def without_values(error: Exception) -> str:
-    """Return a validation error's message without the argument values that pydantic quotes."""
-    if not hasattr(error, "errors"):
-        return str(error)
-    details = error.errors(include_url=False, include_context=False, include_input=False)
-    return "; ".join(f"{'.'.join(map(str, one['loc']))}: {one['msg']}" for one in details)
+    """Return an error's message without the input that pydantic quotes, for the input's author.
+
+    It still has dict keys, and whatever a validator says.
+    """
+    lines = [f"{'.'.join(map(str, item['loc']))}: {item['msg']}" for item in _details_of(error)]
+    return "; ".join(lines) or str(error)
+
+
+def _details_of(error: Any) -> list[Any]:
+    # Other libraries' errors have an attribute of this name too.
+    with suppress(AttributeError, TypeError):
+        return list(error.errors(include_url=False, include_context=False, include_input=False))
+    return []
+
+
+def _report(function: Callable[..., Any], name: str, problem: str) -> None:
+    if get_settings().exact_types:
+        raise _invalid(name, problem)
+    warn_of_inexact(function, name, problem)
+
+
+@lru_cache(1024)
+def warn_of_inexact(function: Callable[..., Any], name: str, problem: str) -> None:
+    """Log, once in each process, what ``EXACT_TYPES`` would convert or refuse."""
+    message = "The argument %s of %s.%s %s See PGJOBS['EXACT_TYPES']."
+    logger.warning(message, name, function.__module__, function.__qualname__, problem)
+
+
+def _invalid(name: str, problem: str) -> InvalidPayload:
+    return InvalidPayload(f"The argument {name} {problem}", argument=name)

@@ -13,7 +13,7 @@ import json
 import re
 from typing import Any, Final
 
-from .codec import COLLECTION_TAGS, TYPED, UNKEPT, split_tag
+from .codec import COLLECTION_TAGS, NOTED, PAIRS, TYPED, UNKEPT, split_tag
 from .payloads import encode, unkept_reason
 
 _KEY_ID: Final = "needs django-pgjobs 0.4"
@@ -23,6 +23,8 @@ GUARD_NAME: Final = "$pgjobs"
 _GUARD: Final = {"$encrypted": [_KEY_ID, ""]}
 #: For arguments that are to be rebuilt. Releases up to 0.8 remove only the other guard.
 _TYPED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.9", ""]}
+#: For objects that 0.9 would rebuild differently, or not at all.
+_NOTED_GUARD: Final = {"$encrypted": ["needs django-pgjobs 0.10", ""]}
 
 _MAYBE: Final = re.compile("|".join(map(re.escape, COLLECTION_TAGS)))
 
@@ -47,13 +49,18 @@ def _has_new_tag(encoded: Any) -> bool:
 def guard_payload(stored: str, plain: str) -> str:
     """Add the guard to a payload if necessary. ``plain`` is the payload before its encryption."""
     if TYPED in plain and any(split_tag(one)[0] == TYPED for one in json.loads(plain).values()):
-        return encode({GUARD_NAME: _TYPED_GUARD} | json.loads(stored))
+        is_new = any(f'"{tag}":' in plain for tag in (NOTED, PAIRS))
+        return encode({GUARD_NAME: _NOTED_GUARD if is_new else _TYPED_GUARD} | json.loads(stored))
     return encode({GUARD_NAME: _GUARD} | json.loads(stored)) if needs_guard(plain) else stored
 
 
 def unguard_payload(payload: Any) -> Any:
     """Return a parsed payload without its guard."""
-    if isinstance(payload, dict) and payload.get(GUARD_NAME) in (_GUARD, _TYPED_GUARD):
+    if isinstance(payload, dict) and payload.get(GUARD_NAME) in (
+        _GUARD,
+        _TYPED_GUARD,
+        _NOTED_GUARD,
+    ):
         return {name: value for name, value in payload.items() if name != GUARD_NAME}
     return payload
 

@@ -24,11 +24,13 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from ...parsing import short_repr
+from .attributes import has_fields, inputs_of, is_root_model
 from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, split_tag, to_json
 from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict, tuple, set, frozenset)
 _SIZED: Final = (str, *_CONTAINERS)
+_SMALL: Final = frozenset({int, float, bool, type(None)})
 
 #: A value that is this many bytes above the size limit is rejected without being encoded.
 _FAR_TOO_LARGE: Final = 256 * 1024
@@ -60,8 +62,9 @@ def encode_payload(
         PayloadTooLarge: the UTF-8 size exceeds ``max_bytes``. The error names ``setting``.
     """
     for value in arguments.values():
-        if isinstance(value, _CONTAINERS) or (isinstance(value, str) and len(value) > max_bytes):
-            _reject_huge(arguments, max_bytes, setting)
+        is_small = len(value) <= max_bytes if isinstance(value, str) else type(value) in _SMALL
+        if not is_small:
+            reject_huge(arguments, max_bytes, setting)
             break
     text = encode(
         {checked_text(name, (name,)): to_json(item, (name,)) for name, item in arguments.items()}
@@ -79,7 +82,8 @@ def encode_payload(
     return text
 
 
-def _reject_huge(arguments: Mapping[str, Any], max_bytes: int, setting: str) -> None:
+def reject_huge(arguments: Mapping[str, Any], max_bytes: int, setting: str) -> None:
+    """Raise PayloadTooLarge for arguments that are too large to be worth encoding."""
     size = 0
     for name, value in arguments.items():
         size += _measure(value, max_bytes)
@@ -102,6 +106,8 @@ def _measure(value: Any, max_bytes: int) -> int:
     size, waiting = 0, [(value, 1)]
     while waiting:
         value, depth = waiting.pop()
+        if type(value) not in _SMALL and not isinstance(value, _SIZED) and has_fields(type(value)):
+            value = value.root if is_root_model(type(value)) else inputs_of(value)
         if isinstance(value, _SIZED):
             size += len(value) if isinstance(value, str) else 2 * len(value)
             if size > max_bytes + _FAR_TOO_LARGE:

@@ -27,20 +27,25 @@ def read_signature(function: Callable[..., Any]) -> inspect.Signature:
     return inspect.signature(function, **options)
 
 
-@lru_cache(1024)
 def annotation_of(function: Callable[..., Any], name: str) -> Any:
     """Return the annotation of an argument, or None if it is unknown or can't be resolved."""
-    parameters = read_signature(function).parameters
-    others = (one for one in parameters.values() if one.kind is one.VAR_KEYWORD)
     try:
-        parameter = parameters.get(name) or next(others)
-        holder = SimpleNamespace(__annotations__={name: parameter.annotation})
-        module = vars(sys.modules[function.__module__])
-        names = getattr(inspect.unwrap(function), "__globals__", module)
-        return get_type_hints(holder, names)[name]
+        return _resolve(function, name)
     except Exception:
         # An annotation may use a name imported only for type checking, or run code that raises.
+        # This isn't cached, because a module that is being imported may still define the name.
         return None
+
+
+@lru_cache(1024)
+def _resolve(function: Callable[..., Any], name: str) -> Any:
+    parameters = read_signature(function).parameters
+    others = (other for other in parameters.values() if other.kind is other.VAR_KEYWORD)
+    parameter = parameters.get(name) or next(others)
+    holder = SimpleNamespace(__annotations__={name: parameter.annotation})
+    module = vars(sys.modules[function.__module__])
+    names = getattr(inspect.unwrap(function), "__globals__", module)
+    return get_type_hints(holder, names)[name]
 
 
 def check_function(name: str, function: Callable[..., Any]) -> None:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, EnumType
-from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
+from typing import Any, Final, Literal, Union, get_args, get_origin
 from uuid import UUID
 
 from django.conf import settings
@@ -25,7 +25,8 @@ from ... import parsing
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
-from .codec import TYPED, Typed, untagged
+from .catalogs import unwrapped
+from .codec import TYPED, EnteredFloat, Typed, untagged
 from .old_workers import needs_guard
 from .payloads import decode_stored, encode_value
 from .signatures import annotation_of, read_signature
@@ -34,19 +35,13 @@ _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
 
 
-class _TypedFloat(float):
-    """A number from JSON that remembers its digits, in case the handler wants a Decimal."""
-
-    text: str
-
-
 def read_json(text: str) -> Any:
     """Read JSON for ``read_arguments``, or raise ParseError."""
     return parsing.parse_json(text, parse_float=_keep_digits)
 
 
 def _keep_digits(text: str) -> float:
-    number = _TypedFloat(text)
+    number = EnteredFloat(text)
     number.text = text
     # Beyond the range of floats, the exponent may be too large to calculate with.
     return number if 0 < abs(number) < math.inf or "e" not in text.lower() else float(text)
@@ -61,7 +56,7 @@ def text_of(value: Any) -> str:
         return value.isoformat()
     if isinstance(value, Decimal | UUID | timedelta):
         return str(value)
-    return json.dumps(json.loads(encode_value(value, "value")), ensure_ascii=False)
+    return json.dumps(json.loads(encode_value(Typed(value), "value"))[TYPED], ensure_ascii=False)
 
 
 def display(value: Any) -> str:
@@ -97,7 +92,7 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
     arguments = {}
     for name, value in values.items():
         try:
-            arguments[name] = _convert(value, annotation_of(function, name))
+            arguments[name] = read_value(value, annotation_of(function, name))
         except ParseError as error:
             raise ParseError("%(value)s: %(cause)s", name, cause=error) from None
     return arguments
@@ -105,13 +100,8 @@ def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> d
 
 def _options_of(annotation: Any) -> list[Any]:
     """Return the members of a union, or the one type. Empty unless we can read all of them."""
-    # A NewType, or the alias of a type statement.
-    for link in ("__supertype__", "__value__"):
-        if not isinstance(annotation, type) and hasattr(annotation, link):
-            return _options_of(getattr(annotation, link))
+    annotation = unwrapped(annotation)
     origin, members = get_origin(annotation), get_args(annotation)
-    if origin is Annotated:
-        return _options_of(members[0])
     if origin in {Union, types.UnionType}:
         nested = [[one] if one is types.NoneType else _options_of(one) for one in members]
         return [one for options in nested for one in options] if all(nested) else []
@@ -120,14 +110,15 @@ def _options_of(annotation: Any) -> list[Any]:
     return [annotation] if is_known else []
 
 
-def _convert(value: Any, annotation: Any) -> Any:
+def read_value(value: Any, annotation: Any) -> Any:
+    """Convert a value from JSON to a plain annotated type, or raise ParseError."""
     options = _options_of(annotation)
     # A parameter with a default of None often lacks "| None".
     return _read(value, options) if options and not isinstance(value, Typed | None) else value
 
 
 def _read(value: Any, options: list[Any]) -> Any:
-    if isinstance(value, _TypedFloat) and float in options:
+    if isinstance(value, EnteredFloat) and float in options:
         return float(value)
     if type(value) in options and (type(value) is not datetime or value.tzinfo):
         return value
@@ -145,7 +136,7 @@ def _read(value: Any, options: list[Any]) -> Any:
 
 def _read_as(value: Any, annotation: Any) -> Any:
     kind, members = get_origin(annotation) or annotation, get_args(annotation)
-    if isinstance(value, _TypedFloat) and kind in (Decimal, int):
+    if isinstance(value, EnteredFloat) and kind in (Decimal, int):
         return _READERS[kind](Decimal(value.text))
     if kind in _READERS:
         return _READERS[kind](value)
@@ -156,11 +147,11 @@ def _read_as(value: Any, annotation: Any) -> Any:
         items = _split(value, member) if isinstance(value, str) else value
         if not isinstance(items, list | tuple | set | frozenset):
             raise _mismatch(value, "list")
-        return type(items)(_convert(item, member) for item in items)
+        return type(items)(read_value(item, member) for item in items)
     items = _decode(value) if isinstance(value, str) else value
     if not isinstance(items, dict):
         raise _mismatch(value, "dict")
-    return {key: _convert(item, member) for key, item in items.items()}
+    return {key: read_value(item, member) for key, item in items.items()}
 
 
 def _split(text: str, member: Any) -> Any:

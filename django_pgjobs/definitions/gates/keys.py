@@ -13,8 +13,19 @@ from typing import Any, Final
 from uuid import UUID
 
 from ...exceptions import InvalidPayload, UndecodablePayload
-from ..arguments.codec import FROZENSET, INT_KEYS, SET, TUPLE, TYPED, split_tag
-from ..arguments.objects import to_data
+from ..arguments.attributes import to_data
+from ..arguments.codec import (
+    FINGERPRINT,
+    FROZENSET,
+    INT_KEYS,
+    NOTED,
+    PAIRS,
+    SET,
+    TUPLE,
+    TYPED,
+    Typed,
+    split_tag,
+)
 from ..arguments.payloads import decode_stored, encode_value
 
 #: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
@@ -45,7 +56,11 @@ def canonical(encoded: Any) -> Any:
     equal datetimes also have several representations.
     """
     tag, content = split_tag(encoded)
-    match value := decoded(encoded := content if tag == TYPED else encoded):
+    return _canonical_object(content) if tag == TYPED else _canonical_value(encoded)
+
+
+def _canonical_value(encoded: Any) -> Any:
+    match value := decoded(encoded):
         case str() if _ID.fullmatch(value):
             return int(value)
         case UUID():
@@ -59,6 +74,15 @@ def canonical(encoded: Any) -> Any:
     return encoded if value is None else _with_canonical_members(encoded)
 
 
+def _canonical_object(encoded: Any) -> Any:
+    """Equal objects have the same key, whatever other state their notes hold."""
+    match split_tag(encoded):
+        case tag, [data, dict(notes)] if tag == NOTED:
+            key = canonical(data)
+            return {NOTED: [key, notes[FINGERPRINT]]} if FINGERPRINT in notes else key
+    return canonical(encoded)
+
+
 def _with_canonical_members(encoded: Any) -> Any:
     """Normalize the members of sets, tuples and dicts with integer keys, at any depth.
 
@@ -67,6 +91,8 @@ def _with_canonical_members(encoded: Any) -> Any:
     tag, content = split_tag(encoded)
     if tag in {SET, FROZENSET}:
         return {SET: sorted(map(_canonical_member, content), key=_ENCODER.encode)}
+    if tag == PAIRS:
+        return {PAIRS: sorted(map(_with_canonical_members, content), key=_ENCODER.encode)}
     if tag == TUPLE:
         content = [_canonical_member(item) for item in content]
     elif tag == INT_KEYS:
@@ -138,5 +164,6 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
             )
         default = parameters[name].default if name in parameters else None
         is_given = default is not inspect.Parameter.empty
-        defaults[name] = json.loads(encode_value(to_data(default), name)) if is_given else None
+        data = Typed(to_data(default) if is_given else None)
+        defaults[name] = json.loads(encode_value(data, name))[TYPED]
     return defaults

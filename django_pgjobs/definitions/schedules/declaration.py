@@ -12,6 +12,7 @@ from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
 from ...parsing.tenants import plain_tenant, tenant_problems
 from ...policies import CatchUp, Overlap
+from ..arguments.inputs import from_schedule
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from .fields import CronError
@@ -164,7 +165,7 @@ def declared(
             f"not {describe_invalid_arguments(arguments)}."
         )
     try:
-        bound = definition.storable(definition.bind((), dict(arguments)))
+        bound = from_schedule(definition.receiver, definition.bind((), dict(arguments)))
         payload = encode_payload(bound, max_bytes=max_payload_bytes)
     except InvalidPayload as error:
         raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error

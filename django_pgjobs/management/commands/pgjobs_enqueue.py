@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 from ...administration.enqueue_notes import describe_input, warn_of_options
 from ...administration.job_names import load_job
 from ...administration.operations.enqueueing import enqueue_job
+from ...definitions.arguments.inputs import from_person
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
@@ -106,7 +107,7 @@ def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
     arguments: dict[str, Any] = {}
     for item in given:
         try:
-            definition.rebuilt(read := _read(definition, item))
+            read = from_person(definition.receiver, _read(definition, item), {})
         except (InvalidPayload, ParseError, UndecodablePayload) as error:
             raise CommandError(f"Invalid arguments for {definition.name}: {error}") from None
         for name in read.keys() & arguments.keys():

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from ...definitions.arguments.codec import untagged
+from ...definitions.arguments.codec import FINGERPRINT, Typed, untagged
 from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.objects import to_data
 from ...definitions.arguments.payloads import encode_value
@@ -55,5 +55,7 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
     for name, value in (defaults | arguments).items():
         # A default may be any object, such as a sentinel.
         with suppress(InvalidPayload):
-            data[name] = json.loads(encode_value(to_data(untagged(value)), name))
+            encoded = encode_value(Typed(to_data(untagged(value))), name)
+            notes = value.notes if isinstance(value, Typed) else {}
+            data[name] = (json.loads(encoded), notes.get(FINGERPRINT))
     return data

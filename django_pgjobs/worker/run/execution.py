@@ -33,6 +33,7 @@ from ... import signals
 from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
+from ...definitions.arguments.inputs import from_scheduled_run
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
     captured_log,
@@ -384,7 +385,10 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     arguments = read_arguments(
         job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
     )
-    attempt.context.arguments = arguments = definition.upcasted(arguments, job.payload_version)
+    arguments = definition.upcasted(arguments, job.payload_version)
+    if attempt.context.slot is not None:
+        arguments = from_scheduled_run(definition.receiver, arguments)
+    attempt.context.arguments = arguments
     if Typed in map(type, arguments.values()):
         attempt.context.arguments = definition.rebuilt(arguments)
     if error := find_rerun_error(job.job_name, job.meta):

@@ -70,16 +70,7 @@ class Order(pydantic.BaseModel, strict=True):
 
 
 class Login(pydantic.BaseModel):
-    password: str | pydantic.SecretStr
-
-
-class Doubled(pydantic.BaseModel):
-    number: int
-
-    @pydantic.field_validator("number")
-    @classmethod
-    def double(cls, number):
-        return number * 2
+    password: Any
 
 
 class Options(pydantic.BaseModel):
@@ -90,11 +81,6 @@ LINE = Line("Chloë", Size.LARGE, [Line("lid")])
 AT = datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))
 ORDER = Order(unitPrice=Decimal("1.50"), sizes={"a": Size.LARGE}, at=AT)
 ALL = {"order": ORDER, "lines": [LINE], "size": Size.LARGE, "by_name": {"a": LINE}}
-
-
-@pytest.fixture
-def seen():
-    return []
 
 
 @pytest.fixture
@@ -114,21 +100,6 @@ def take(declare, seen):
 @pytest.fixture(params=[False, True], ids=["plain", "encrypted"])
 def storage(request, settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [encryption.new_key()], "ENCRYPT": request.param}
-
-
-@pytest.fixture
-def annotated(declare, seen):
-    """Declare the job again with another annotation, as a deploy does."""
-
-    def annotated(annotation, **options):
-        def handler(value):
-            seen.append(value)
-
-        handler.__annotations__ = {"value": annotation}
-        registry._definitions.pop("tests.one", None)
-        return declare(name="tests.one", **options)(handler)
-
-    return annotated
 
 
 def test_the_handler_and_the_test_helpers_get_the_objects(take, seen, storage):
@@ -155,6 +126,7 @@ def test_the_handler_and_the_test_helpers_get_the_objects(take, seen, storage):
         ("Unimported", {"name": "a"}, {"name": "a"}),
     ],
 )
+@pytest.mark.usefixtures("inexact")
 def test_a_plain_value_is_never_converted(annotated, seen, annotation, given, received):
     annotated(annotation).enqueue(given)
 
@@ -229,7 +201,7 @@ def test_the_value_of_a_renamed_field_is_not_dropped(annotated, seen, stored):
     (run,) = run_jobs(raise_errors=False)
 
     assert (seen, run.outcome) == ([], "released")
-    assert "'title'" in JobAttempt.objects.get().error_message
+    assert "Patch has no field" in JobAttempt.objects.get().error_message
 
 
 def cyclic():
@@ -244,10 +216,8 @@ def cyclic():
         (Any, LINE, "needs an annotation"),
         ("Unimported", Size.LARGE, "imported at run time"),
         (Line, Gift("a"), "would not arrive equal"),
-        (Line | Gift, Gift("a"), "would not arrive equal"),
-        (Line, cyclic(), "would not arrive equal"),
+        (Line, cyclic(), "refers to itself"),
         (Line, Size.LARGE, "not a valid Line"),
-        (Doubled, Doubled(number=1), "validators"),
         (Login, Login(password=pydantic.SecretStr("a")), r"value\['password'\] is a SecretStr"),
     ],
 )
@@ -382,6 +352,7 @@ def test_clones(take, storage):
     assert "unitPrice" in str(CloneForm(row, data | {"arg-order": "{}"}).errors)
 
 
+@pytest.mark.usefixtures("inexact")
 def test_the_command_asks_for_an_object_with_the_tag(take):
     call_command("pgjobs_enqueue", "tests.take", "size=large")
     call_command("pgjobs_enqueue", "tests.take", 'size={"$typed": "large"}')

@@ -1,0 +1,231 @@
+"""Read, write and compare the state of pydantic models and dataclasses."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from datetime import date, time
+from decimal import Decimal
+from enum import Enum
+from types import MemberDescriptorType
+from typing import Any, Final, get_args
+
+from django.utils.functional import Promise, cached_property
+
+from ...exceptions import InvalidPayload
+from .codec import EnteredFloat, to_json
+
+COLLECTIONS: Final = (list, tuple, set, frozenset)
+
+#: Stands for an attribute or an item that doesn't exist.
+ABSENT: Final[Any] = object()
+
+
+def is_model(kind: Any) -> bool:
+    return hasattr(kind, "model_fields")
+
+
+def has_fields(kind: Any) -> bool:
+    """Return whether a class is a model or a dataclass."""
+    return (is_model(kind) or is_dataclass(kind)) and not issubclass(kind, Enum)
+
+
+def is_root_model(kind: Any) -> bool:
+    return bool(getattr(kind, "__pydantic_root_model__", False))
+
+
+def is_plain(value: Any) -> bool:
+    """Return whether a value can be stored without an annotation."""
+    try:
+        to_json(value, ("value",))
+    except InvalidPayload:
+        return False
+    return True
+
+
+def field_names(kind: Any) -> list[str]:
+    return list(kind.model_fields) if is_model(kind) else [field.name for field in fields(kind)]
+
+
+def state_of(instance: Any) -> dict[str, Any]:
+    """Return all attributes of an object by name, except its cached properties."""
+    kind = type(instance)
+    ignored = _caches_of(kind)
+    attributes = getattr(instance, "__dict__", {})
+    state = {name: item for name, item in attributes.items() if name not in ignored}
+    if is_model(kind):
+        return state | (instance.model_extra or {}) | (instance.__pydantic_private__ or {})
+    names = (*field_names(kind), *_slots_of(kind))
+    return state | {name: getattr(instance, name) for name in names if hasattr(instance, name)}
+
+
+def _descriptors_of(kind: type, *types: type) -> list[str]:
+    members = (member for base in kind.__mro__ for member in vars(base).items())
+    return [name for name, member in members if issubclass(type(member), types)]
+
+
+@functools.lru_cache(1024)
+def _caches_of(kind: Any) -> set[str]:
+    # Box[int](…) notes its type parameters on the instance.
+    return {"__orig_class__", *_descriptors_of(kind, functools.cached_property, cached_property)}
+
+
+@functools.lru_cache(1024)
+def _slots_of(kind: Any) -> list[str]:
+    return _descriptors_of(kind, MemberDescriptorType)
+
+
+def set_attribute(instance: Any, name: str, value: Any) -> None:
+    """Set an attribute without validating it, even if the object is frozen."""
+    kind = type(instance)
+    if not is_model(kind):
+        object.__setattr__(instance, name, value)
+    elif name in kind.__private_attributes__:
+        instance.__pydantic_private__[name] = value
+    elif name in (instance.model_extra or ()):
+        instance.model_extra[name] = value
+    else:
+        vars(instance)[name] = value
+
+
+def forget_caches(instance: Any) -> None:
+    """Drop the values of cached properties, which a constructor may have read."""
+    for name in _caches_of(type(instance)):
+        getattr(instance, "__dict__", {}).pop(name, None)
+
+
+def stored_name(kind: Any, name: str) -> str:
+    """Return the key of a field in an object's data."""
+    field = kind.model_fields.get(name) if is_model(kind) else None
+    alias = getattr(field, "validation_alias", None)
+    return alias if isinstance(alias, str) else name
+
+
+def inputs_of(instance: Any) -> dict[str, Any]:
+    """Return the fields that an object is constructed from, by name."""
+    kind = type(instance)
+    if not is_model(kind):
+        return {field.name: getattr(instance, field.name) for field in fields(kind) if field.init}
+    if is_root_model(kind):
+        return {"root": instance.root}
+    declared = kind.model_fields
+    inputs = {
+        name: item
+        for name, item in vars(instance).items()
+        if name in declared
+        and (name in instance.model_fields_set or not _stays_unset(declared[name], item))
+    }
+    return inputs | (instance.model_extra or {})
+
+
+def _stays_unset(field: Any, item: Any) -> bool:
+    """Return whether a field's default gives ``item`` again. A Literal may tell models apart."""
+    if get_args(field.annotation) == (item,):
+        return False
+    is_empty = field.default_factory in (dict, *COLLECTIONS) and not item
+    return is_empty or is_equal(item, field.default)
+
+
+def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any:
+    """Replace models and dataclasses with dicts, and enum members with their values.
+
+    Unique keys are made of this data, so its form must not change.
+    """
+    kind = type(value)
+    if isinstance(value, Enum):
+        return to_data(value.value)
+    if has_fields(kind):
+        # Not model_dump(): it is meant for output, and may rename, mask or drop fields.
+        leaf = data_of_field if is_model(kind) else leaf
+        inputs = inputs_of(value).items()
+        data = {stored_name(kind, name): to_data(item, leaf) for name, item in inputs}
+        return data["root"] if is_root_model(kind) else data
+    if kind is dict:
+        items = [[to_data(key, leaf), to_data(item, leaf)] for key, item in value.items()]
+    elif kind in COLLECTIONS:
+        items = [to_data(item, leaf) for item in value]
+    else:
+        return leaf(value)
+    try:
+        return kind(items)
+    except TypeError:
+        # A frozen object can be a key or a member of a set, but its data can't.
+        return sorted(items, key=repr)
+
+
+def data_of_field(value: Any) -> Any:
+    """Return pydantic's JSON for what we can't store, such as a URL. It would mask a secret."""
+    if type(value) is bytes:
+        text = value.decode(errors="replace")
+        return text if text.encode() == value and is_plain(text) else value.hex()
+    if not is_plain(value) and not hasattr(value, "get_secret_value"):
+        with suppress(Exception):
+            from pydantic_core import to_jsonable_python  # noqa: PLC0415
+
+            return to_jsonable_python(value, serialize_unknown=True)
+    return value
+
+
+def members_in(value: Any) -> Iterator[Enum]:
+    """Yield the enum members in a value that can be stored as it is."""
+    if isinstance(value, Enum):
+        yield value
+    elif isinstance(value, (dict, *COLLECTIONS)):
+        for item in (*value, *value.values()) if isinstance(value, dict) else value:
+            if type(item) is not str and type(item) is not int:
+                yield from members_in(item)
+
+
+def is_equal(first: Any, second: Any) -> bool:
+    """Like ``==``, which may raise for an array or a cycle."""
+    with suppress(Exception):
+        return first is second or bool(first == second)
+    return False
+
+
+def find_change(sent: Any, arrived: Any, seen: set[tuple[int, int]] | None = None) -> str | None:
+    """Return where two values differ in type or state, such as ``.lines.key``, or None."""
+    if sent is arrived:
+        return None
+    seen = set() if seen is None else seen
+    kind = type(sent)
+    if not (has_fields(kind) or isinstance(sent, (dict, *COLLECTIONS))):
+        return None if _is_same_scalar(sent, arrived) else ""
+    if kind is not type(arrived) or (not has_fields(kind) and len(sent) != len(arrived)):
+        return ""
+    if (id(sent), id(arrived)) not in seen:
+        seen.add((id(sent), id(arrived)))
+        for label, first, second in _pair_parts(sent, arrived):
+            if (change := find_change(first, second, seen)) is not None:
+                return label + change
+    return None
+
+
+def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
+    if has_fields(type(sent)):
+        first = state_of(sent)
+        second = state_of(arrived)
+        # The name of an extra field is data, like a dict's key.
+        extra = getattr(sent, "model_extra", None) or ()
+        for name in first | second:
+            label = "" if name in extra else f".{name}"
+            yield label, first.get(name, ABSENT), second.get(name, ABSENT)
+    elif isinstance(sent, set | frozenset):
+        members = {member: member for member in arrived}
+        yield from (("", member, members.get(member, ABSENT)) for member in sent)
+    else:
+        yield from (("", *pair) for pair in zip(sent, arrived, strict=True))
+        if isinstance(sent, dict):
+            yield from (("", *pair) for pair in zip(sent.values(), arrived.values(), strict=True))
+
+
+def _is_same_scalar(sent: Any, arrived: Any) -> bool:
+    if isinstance(sent, date | time | Decimal) and is_plain(sent) and is_plain(arrived):
+        # == ignores time zones and trailing zeros.
+        return bool(to_json(sent, ("sent",)) == to_json(arrived, ("arrived",)))
+    if isinstance(sent, EnteredFloat):
+        sent = float(sent)
+    kind = str if isinstance(sent, Promise) else type(sent)
+    return type(arrived) in {kind, type(sent)} and is_equal(sent, arrived)

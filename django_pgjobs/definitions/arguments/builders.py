@@ -1,0 +1,229 @@
+"""Construct models, dataclasses and enum members from their data, by an annotation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import is_dataclass
+from enum import Enum, EnumType
+from functools import cache
+from typing import Any, Literal, get_args, get_origin, get_type_hints
+
+from .attributes import COLLECTIONS, inputs_of, is_model, is_root_model, to_data
+from .catalogs import (
+    aliases_of,
+    catalog_of,
+    classes_in,
+    has_type,
+    hints_of,
+    is_typed_dict,
+    is_union,
+    item_types,
+    unwrapped,
+)
+from .signatures import read_signature
+
+
+class Misfit(TypeError):
+    """Data doesn't fit its class. The message quotes no data, not even a key."""
+
+
+class Builder:
+    """Builds one argument that was stored without notes.
+
+    Workers of 0.9 read the same data, so this must give the same object. If it accepted more, a
+    waiting job could become an earlier member of its union. Extend LenientBuilder instead.
+    """
+
+    def __init__(self) -> None:
+        self._hints_of: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
+        self._outcomes: dict[tuple[int, Any], Any] = {}
+
+    def build(self, data: Any, annotation: Any) -> Any:
+        if data is None or not classes_in(annotation):
+            return data
+        if is_union(annotation):
+            return self._build_first(data, list(filter(classes_in, get_args(annotation))))
+        return self._build_as(data, annotation)
+
+    def _build_first(self, data: Any, members: list[Any]) -> Any:
+        for member in members[:-1]:
+            with suppress(TypeError, ValueError):
+                return self.build(data, member)
+        return self.build(data, members[-1])
+
+    def _build_as(self, data: Any, annotation: Any) -> Any:
+        kind = get_origin(annotation) or annotation
+        parts = get_args(annotation)
+        if is_dataclass(kind) and isinstance(data, dict):
+            return self._build_once(data, kind)
+        if is_model(kind):
+            return self._build_model(data, kind)
+        if isinstance(kind, EnumType):
+            with suppress(ValueError):
+                return kind(data)
+        elif isinstance(data, dict):
+            return {self.build(key, parts[0]): self.build(data[key], parts[1]) for key in data}
+        elif type(data) in COLLECTIONS and not is_dataclass(kind):
+            return type(data)(map(self.build, data, item_types(annotation)))
+        raise _not_valid(data, kind)
+
+    def _build_once(self, data: dict[str, Any], kind: Any) -> Any:
+        """Remember each outcome, or nested unions would take exponential time."""
+        key = (id(data), kind)
+        if key not in self._outcomes:
+            try:
+                self._outcomes[key] = (self._build_dataclass(data, kind), None)
+            except (TypeError, ValueError) as error:
+                self._outcomes[key] = (None, error)
+        instance, failure = self._outcomes[key]
+        if failure is not None:
+            raise failure
+        return instance
+
+    def _build_dataclass(self, data: dict[str, Any], kind: Any) -> Any:
+        hints = self._hints_of(kind)
+        inputs = {name: self.build(item, hints.get(name)) for name, item in data.items()}
+        try:
+            return kind(**inputs)
+        except TypeError:
+            parameters = read_signature(kind).parameters
+            for name, parameter in parameters.items():
+                if name not in data and parameter.default is parameter.empty:
+                    raise Misfit(f"the field {kind.__name__}.{name} is missing.") from None
+            if data.keys() - parameters.keys():
+                raise unknown_field(kind) from None
+            raise
+
+    def _build_model(self, data: Any, kind: Any) -> Any:
+        model = kind.model_validate(data, strict=False)
+        if not _is_kept(data, to_data(model)):
+            raise unknown_field(kind)
+        return model
+
+
+class LenientBuilder(Builder):
+    """Also builds literals, blank choices, plain members of unions, and aliased fields by name.
+
+    ``read`` converts a value whose annotation has no class, such as text for a Decimal.
+    """
+
+    def __init__(self, read: Callable[[Any, Any], Any] = lambda data, annotation: data) -> None:
+        super().__init__()
+        self._hints_of = cache(hints_of)
+        self._read = read
+
+    def build(self, data: Any, annotation: Any) -> Any:  # noqa: PLR0911
+        annotation = unwrapped(annotation)
+        kind = get_origin(annotation) or annotation
+        parts = get_args(annotation)
+        if data is None:
+            return None
+        if kind in COLLECTIONS and type(data) in COLLECTIONS:
+            return kind(map(self.build, data, item_types(annotation)))
+        if is_typed_dict(kind) and isinstance(data, dict):
+            return {key: self.build(data[key], self._hints_of(kind).get(key)) for key in data}
+        if is_union(annotation):
+            return self._build_union(data, annotation)
+        if kind is dict and parts and isinstance(data, dict):
+            return self._build_as(data, annotation)
+        if not catalog_of(annotation).has_objects:
+            return self._read(data, annotation)
+        return self._build_as(data, annotation)
+
+    def _build_as(self, data: Any, annotation: Any) -> Any:
+        kind = get_origin(annotation) or annotation
+        if kind is Literal:
+            return _choose(data, get_args(annotation))
+        if data == "" and hasattr(kind, "choices") and isinstance(kind, EnumType):
+            # The value of a column with blank=True.
+            return _choose(data, (*annotation, ""))
+        if kind in COLLECTIONS:
+            raise _not_valid(data, kind)
+        return super()._build_as(data, annotation)
+
+    def _build_union(self, data: Any, annotation: Any) -> Any:
+        members = [part for part in get_args(annotation) if part is not type(None)]
+        if len(members) == 1:
+            return self.build(data, members[0])
+        classes = [member for member in members if catalog_of(member).has_objects]
+        if not classes:
+            return self._read(data, annotation)
+        try:
+            return self._build_first(data, classes)
+        except (TypeError, ValueError):
+            if has_type(data, annotation):
+                return data
+            for member in members:
+                with suppress(TypeError, ValueError):
+                    if has_type(value := self._read(data, member), member):
+                        return value
+            raise
+
+    def _build_model(self, data: Any, kind: Any) -> Any:
+        model = kind.model_validate(data, strict=False, **by_name_option(kind))
+        _check_used(data, model)
+        return model
+
+
+@cache
+def by_name_option(model: Any) -> dict[str, bool]:
+    """Return the option of pydantic 2.11 that lets a field with an alias be given by its name."""
+    return (
+        {"by_name": True} if "by_name" in read_signature(model.model_validate).parameters else {}
+    )
+
+
+def unknown_field(kind: Any) -> Misfit:
+    # The unknown name may be a key of what used to be a dict.
+    return Misfit(f"{kind.__name__} has no field for a part of the data.")
+
+
+def _not_valid(data: Any, kind: Any) -> Misfit:
+    return Misfit(f"this {type(data).__name__} is not a valid {kind.__name__}.")
+
+
+def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
+    for choice in choices:
+        if data == (choice.value if isinstance(choice, Enum) else choice):
+            return choice
+    raise _not_valid(data, Literal)
+
+
+def _is_kept(stored: Any, rebuilt: Any) -> bool:
+    """Return False if a model has ignored stored data, as it would after a field's rename."""
+    if isinstance(stored, dict) and isinstance(rebuilt, dict):
+        has_keys = set(map(str, stored)) <= set(map(str, rebuilt))
+        return has_keys and all(_is_kept(item, rebuilt.get(key)) for key, item in stored.items())
+    if isinstance(stored, list | tuple) and isinstance(rebuilt, list | tuple):
+        return all(map(_is_kept, stored, rebuilt))
+    return True
+
+
+def _check_used(data: Any, built: Any) -> None:
+    """Like ``_is_kept``, for data that may use a field's name or any of its aliases."""
+    kind = type(built)
+    if is_root_model(kind):
+        _check_used(data, built.root)
+    elif isinstance(data, dict) and (is_model(kind) or is_dataclass(kind)):
+        used = _used_inputs(built)
+        for key, item in data.items():
+            if key not in used:
+                raise unknown_field(kind)
+            _check_used(item, used[key])
+    elif isinstance(data, dict) and isinstance(built, dict):
+        _check_used(list(data.values()), list(built.values()))
+    elif isinstance(data, list | tuple) and isinstance(built, list | tuple):
+        for pair in zip(data, built, strict=False):
+            _check_used(*pair)
+
+
+def _used_inputs(instance: Any) -> dict[str, Any]:
+    kind = type(instance)
+    if not is_model(kind):
+        return inputs_of(instance)
+    used = dict(instance.model_extra or {})
+    for name, info in kind.model_fields.items():
+        if name in instance.model_fields_set:
+            used |= dict.fromkeys([name, *aliases_of(info)], getattr(instance, name))
+    return used

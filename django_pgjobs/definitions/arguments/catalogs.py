@@ -1,0 +1,231 @@
+"""The classes that an annotation leads to, and the fields of theirs that can't be stored."""
+
+from __future__ import annotations
+
+import collections.abc
+import inspect
+import sys
+import typing
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, fields, is_dataclass
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum, EnumType
+from functools import lru_cache
+from types import NoneType, SimpleNamespace, UnionType
+from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
+from uuid import UUID
+
+from django.db.models import Model
+
+from .attributes import COLLECTIONS, field_names, has_fields, is_model
+
+SCALARS: Final = (NoneType, bool, str, int, float, datetime, date, time, timedelta, Decimal, UUID)
+_PLAIN: Final = (*SCALARS, *COLLECTIONS, dict)
+
+#: What linters move under TYPE_CHECKING, and we can supply.
+_USUAL_NAMES: Final = (
+    vars(typing) | vars(collections.abc) | {kind.__name__: kind for kind in SCALARS}
+)
+
+
+class _Unresolved:
+    """Stands for an annotation that can't be evaluated."""
+
+
+@dataclass
+class Catalog:
+    """What an annotation leads to. Stored data can name no other class."""
+
+    #: By qualified name, with the module.
+    classes: dict[str, Any] = field(default_factory=dict)
+    #: The declared names and aliases of fields, which an error may quote.
+    names: set[str] = field(default_factory=set)
+    problems: list[str] = field(default_factory=list)
+    has_objects: bool = False
+    is_complete: bool = True
+
+
+def name_of(kind: Any) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def classes_in(annotation: Any) -> list[Any]:
+    """Return the models, dataclasses and enums that an annotation names."""
+    kind = get_origin(annotation) or annotation
+    if isinstance(kind, EnumType) or is_dataclass(kind) or is_model(kind):
+        return [kind]
+    return [found for part in get_args(annotation) for found in classes_in(part)]
+
+
+def unwrapped(annotation: Any) -> Any:
+    """Return the type behind Annotated, a NewType or the alias of a type statement."""
+    if get_origin(annotation) in (Annotated, Final, typing.Required, typing.NotRequired):
+        return unwrapped(get_args(annotation)[0])
+    for link in ("__supertype__", "__value__"):
+        if not isinstance(annotation, type) and hasattr(annotation, link):
+            return unwrapped(getattr(annotation, link))
+    return annotation
+
+
+def is_union(annotation: Any) -> bool:
+    return get_origin(annotation) in (Union, UnionType)
+
+
+def is_typed_dict(kind: Any) -> bool:
+    return hasattr(kind, "__required_keys__")
+
+
+def hints_of(kind: Any) -> dict[str, Any]:
+    """Return the annotations of a class's fields. A bad one doesn't spoil the others."""
+    if is_model(kind):
+        if not kind.__pydantic_complete__:
+            kind.model_rebuild(raise_errors=False)
+        return {name: info.annotation for name, info in kind.model_fields.items()}
+    with suppress(Exception):
+        return get_type_hints(kind)
+    hints = {}
+    for base in reversed(kind.__mro__):
+        module = getattr(sys.modules.get(base.__module__), "__dict__", {})
+        names = _USUAL_NAMES | dict(vars(base)) | module | {base.__name__: base}
+        for name, annotation in _own_annotations(base).items():
+            hints[name] = _Unresolved
+            with suppress(Exception):
+                hints |= get_type_hints(SimpleNamespace(__annotations__={name: annotation}), names)
+    return hints
+
+
+def _own_annotations(kind: type) -> dict[str, Any]:
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format, get_annotations  # noqa: PLC0415
+
+        return get_annotations(kind, format=Format.FORWARDREF)
+    return inspect.get_annotations(kind)
+
+
+def aliases_of(info: Any) -> list[str]:
+    """Return the keys, other than its name, that a model's field is read from."""
+    choices = getattr(info.validation_alias, "choices", [info.validation_alias])
+    return [getattr(choice, "path", [choice])[0] for choice in choices if choice]
+
+
+def catalog_of(annotation: Any) -> Catalog:
+    roots = tuple(_types_in(annotation, []))
+    catalog = _cached_catalog(roots)
+    # A module that was still being imported may have defined the missing name since.
+    return catalog if catalog.is_complete else _read_catalog(roots)
+
+
+def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
+    catalog = Catalog()
+    waiting = list(roots)
+    seen = set()
+    while waiting:
+        if (kind := waiting.pop()) in seen:
+            continue
+        seen.add(kind)
+        catalog.classes[name_of(kind)] = kind
+        catalog.has_objects |= has_fields(kind) or isinstance(kind, EnumType)
+        if not (has_fields(kind) or is_typed_dict(kind)):
+            continue
+        hints = hints_of(kind)
+        for name in field_names(kind) if has_fields(kind) else hints:
+            types = list(_types_in(hints.get(name), []))
+            waiting += types
+            catalog.names.add(name)
+            if is_model(kind):
+                catalog.names.update(aliases_of(kind.model_fields[name]))
+            catalog.problems += _problems_of(kind, name, types)
+    catalog.is_complete = _Unresolved not in seen
+    return catalog
+
+
+_cached_catalog: Final = lru_cache(1024)(_read_catalog)
+
+
+def _types_in(annotation: Any, enclosing: list[Any]) -> Iterator[Any]:
+    annotation = unwrapped(annotation)
+    # An alias may refer to itself.
+    if annotation in enclosing:
+        return
+    kind = get_origin(annotation) or annotation
+    if isinstance(kind, Enum):
+        yield type(kind)
+    elif isinstance(kind, type) and not is_union(annotation):
+        yield kind
+    for part in get_args(annotation):
+        yield from _types_in(part, [*enclosing, annotation])
+
+
+def _problems_of(owner: Any, name: str, types: list[Any]) -> Iterator[str]:
+    if is_dataclass(owner) and name not in {field.name for field in fields(owner) if field.init}:
+        # The constructor may supply it.
+        return
+    label = f"the field {owner.__name__}.{name}"
+    for kind in types:
+        if kind is _Unresolved:
+            yield f"the annotation of {label} is not imported at run time"
+        elif not _can_store(kind, owner, name):
+            yield f"{label} can hold a {kind.__name__}, which cannot be stored"
+
+
+def _can_store(kind: Any, owner: Any, name: str) -> bool:
+    if kind is Any or has_fields(kind) or isinstance(kind, EnumType) or is_typed_dict(kind):
+        return True
+    # A protocol says nothing about the class, and doesn't support issubclass().
+    if getattr(kind, "_is_protocol", False) or any(issubclass(plain, kind) for plain in _PLAIN):
+        return True
+    if is_dataclass(owner) or hasattr(kind, "get_secret_value") or kind in (Callable, type):
+        return False
+    if not is_model(owner) or not owner.model_config.get("arbitrary_types_allowed"):
+        return not issubclass(kind, Model)
+    # A validator may read any class from text.
+    info = owner.model_fields[name]
+    validators = owner.__pydantic_decorators__.field_validators.values()
+    is_validated = any(name in validator.info.fields for validator in validators)
+    is_annotated = bool(info.metadata) or Annotated in map(get_origin, get_args(info.annotation))
+    return is_validated or is_annotated or adapter_of(kind) is not None
+
+
+@lru_cache(256)
+def adapter_of(kind: Any) -> Any:
+    """Return pydantic's TypeAdapter for a class, or None if it has none or isn't installed."""
+    with suppress(Exception):
+        from pydantic import TypeAdapter  # noqa: PLC0415
+
+        return TypeAdapter(kind)
+    return None
+
+
+def lacks_objects(value: Any, annotation: Any) -> bool:
+    """Return whether a value has plain data where its annotation allows only an object."""
+    is_wanted = value is not None and catalog_of(annotation).has_objects
+    return is_wanted and not has_type(value, annotation)
+
+
+def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911
+    """Like ``isinstance``, for an annotation. The fields of objects aren't checked."""
+    annotation = unwrapped(annotation)
+    kind = get_origin(annotation) or annotation
+    parts = get_args(annotation)
+    if is_union(annotation):
+        return any(has_type(value, part) for part in parts)
+    if kind is Literal:
+        return any(type(value) is type(part) and value == part for part in parts)
+    if kind is Any or not isinstance(kind, type) or getattr(kind, "_is_protocol", False):
+        return True
+    if is_typed_dict(kind):
+        hints = hints_of(kind)
+        return type(value) is dict and all(has_type(value[key], hints.get(key)) for key in value)
+    if not isinstance(value, float | int if kind is float else kind):
+        return False
+    if parts and isinstance(value, dict):
+        return all(has_type(key, parts[0]) and has_type(value[key], parts[-1]) for key in value)
+    return type(value) not in COLLECTIONS or all(map(has_type, value, item_types(annotation)))
+
+
+def item_types(annotation: Any) -> Iterator[Any]:
+    """Yield the annotation of each item of a collection, without end."""
+    while True:
+        yield from [part for part in get_args(annotation) if part is not ...] or [Any]

@@ -1,0 +1,137 @@
+"""Prepare the objects among a job's arguments, by source: code, people, schedules, upcast."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from copy import deepcopy
+from typing import Any
+
+from ...conf import get_settings
+from ...exceptions import InvalidPayload, PayloadTooLarge
+from .attributes import is_model, is_plain, members_in, to_data
+from .catalogs import catalog_of, classes_in, lacks_objects
+from .codec import Typed
+from .objects import (
+    edited,
+    for_many_runs,
+    rebuild,
+    rebuild_input,
+    to_storable,
+    warn_of_inexact,
+    without_patches,
+)
+from .payloads import encode_payload
+from .signatures import annotation_of
+
+#: The handler, or its schema if it has one.
+Receiver = Callable[..., Any]
+Arguments = Mapping[str, Any]
+
+
+def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, setting: str) -> str:
+    """Like ``encode_payload``, for arguments that may have objects."""
+    try:
+        payload = encode_payload(arguments, max_bytes=max_bytes, setting=setting)
+        if next(members_in(arguments), None) is None:
+            return payload
+    except PayloadTooLarge:
+        raise
+    except InvalidPayload:
+        pass
+    stored = {name: to_storable(receiver, name, value) for name, value in arguments.items()}
+    with suppress(PayloadTooLarge):
+        return encode_payload(stored, max_bytes=max_bytes, setting=setting)
+    reason = "it is too large"
+    bare = {name: without_patches(receiver, name, stored[name], reason) for name in stored}
+    return encode_payload(bare, max_bytes=max_bytes, setting=setting)
+
+
+def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> dict[str, Any]:
+    """Convert what was entered in a form or a command, perhaps by editing ``stored`` arguments.
+
+    Raises:
+        InvalidPayload: an argument doesn't fit its class.
+    """
+    converted = {}
+    for name, entered in arguments.items():
+        former = stored.get(name)
+        if isinstance(entered, Typed):
+            # Notes can bypass validators, so only the stored ones count.
+            value = edited(receiver, name, entered.data, former)
+        else:
+            # A pydantic schema converts its own input.
+            value = entered if is_model(receiver) else _tagged(receiver, name, entered)
+        is_changed = value != former
+        built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_of(value))
+        converted[name] = built if is_changed and get_settings().exact_types else value
+    return converted
+
+
+def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
+    """Return the arguments that a schedule stores, or raise InvalidPayload."""
+    stored = {}
+    for name, given in arguments.items():
+        value = to_storable(receiver, name, given)
+        if isinstance(value, Typed):
+            value = for_many_runs(receiver, name, value)
+        elif not is_model(receiver):
+            value = _tagged(receiver, name, value)
+            rebuild_input(receiver, name, _copy_of(value))
+        stored[name] = value
+    return stored
+
+
+def from_scheduled_run(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
+    """Tag the data of a schedule that was saved without ``EXACT_TYPES``, or without the code."""
+    if is_model(receiver):
+        return dict(arguments)
+    return {name: _tagged(receiver, name, value) for name, value in arguments.items()}
+
+
+def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> dict[str, Any]:
+    """Tag the arguments that ``upcast`` has made of the data of the ``stored`` ones."""
+    typed = {name: value for name, value in stored.items() if isinstance(value, Typed)}
+    removed = [value for name, value in typed.items() if name not in upcasted]
+    converted = {}
+    for name, value in upcasted.items():
+        annotation = annotation_of(receiver, name)
+        former = typed.get(name) if name in stored else _find_renamed(value, removed)
+        is_added = bool(typed) and name not in stored
+        if not catalog_of(annotation).has_objects:
+            converted[name] = value
+        elif not is_plain(Typed(value)) and not lacks_objects(value, annotation):
+            # It has returned the object itself.
+            converted[name] = value
+            if former or is_added:
+                with suppress(InvalidPayload):
+                    converted[name] = to_storable(receiver, name, value)
+        elif former or (is_added and classes_in(annotation)):
+            converted[name] = edited(receiver, name, to_data(value), former)
+        else:
+            converted[name] = _tagged(receiver, name, value)
+    return converted
+
+
+def _find_renamed(data: Any, removed: list[Typed]) -> Typed | None:
+    """Return the one removed argument that has this data, apart from added fields."""
+    found = [typed for typed in removed if typed.data == data]
+    if not found and isinstance(data, dict):
+        objects = [typed for typed in removed if isinstance(typed.data, dict)]
+        found = [typed for typed in objects if typed.data.items() <= data.items()]
+    return found[0] if len(found) == 1 else None
+
+
+def _copy_of(value: Any) -> Any:
+    """Protect data from a constructor that changes its input."""
+    return deepcopy(value) if isinstance(value, Typed) else value
+
+
+def _tagged(receiver: Receiver, name: str, value: Any) -> Any:
+    """With ``EXACT_TYPES``, tag plain data that stands where the annotation needs an object."""
+    if isinstance(value, Typed) or not lacks_objects(value, annotation_of(receiver, name)):
+        return value
+    if get_settings().exact_types:
+        return edited(receiver, name, to_data(value))
+    warn_of_inexact(receiver, name, "arrives as plain data, not as its annotated class.")
+    return value

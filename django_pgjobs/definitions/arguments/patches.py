@@ -1,0 +1,225 @@
+"""Record the state that an object's data lacks, and put it back after the object is built.
+
+A patch belongs to one model or dataclass in an argument, and has these entries:
+
+- ``@at``: the keys and indexes that lead to the object.
+- ``@own``: snapshots of the attributes that came out differently, such as a generated key.
+- ``@derived``: those that came out the same, but may not on another day or in another process.
+- ``@unset``: the fields that a model's caller didn't set, although they are in its data.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from enum import Enum
+from typing import Any, Final
+
+from ...conf import get_settings
+from .attributes import (
+    ABSENT,
+    field_names,
+    find_change,
+    forget_caches,
+    has_fields,
+    inputs_of,
+    is_equal,
+    is_model,
+    is_plain,
+    set_attribute,
+    state_of,
+    stored_name,
+    to_data,
+)
+from .builders import Misfit
+from .catalogs import SCALARS
+from .payloads import encode_value
+from .secret_values import is_suspect_text
+from .snapshots import Snapshots
+
+_AT: Final = "@at"
+_OWN: Final = "@own"
+_DERIVED: Final = "@derived"
+_UNSET: Final = "@unset"
+#: The keys in the data whose values ``@own`` replaces.
+_REPLACED: Final = "@replaced"
+
+Patch = dict[str, Any]
+
+
+class Comparison:
+    """Collects the patches that turn a built copy into the value that was sent.
+
+    With ``keeps_equal``, a scalar that was converted to an equal one stays converted.
+    """
+
+    def __init__(self, snapshots: Snapshots, *, keeps_equal: bool) -> None:
+        self.patches: list[Patch] = []
+        self._snapshots = snapshots
+        self._keeps_equal = keeps_equal
+        self._settings = get_settings()
+        self._visited: set[int] = set()
+
+    def compare(self, sent: Any, built: Any, path: list[Any]) -> bool:
+        """Add the patches for a value. Return False if it has to be replaced instead."""
+        kind = type(sent)
+        if sent is built:
+            return True
+        if has_fields(kind):
+            if kind is type(built):
+                self._compare_objects(sent, built, path)
+            return kind is type(built)
+        if kind not in (dict, list, tuple) or kind is not type(built):
+            return self._is_same(sent, built)
+        return len(sent) == len(built) and self._compare_items(sent, built, path)
+
+    def _is_same(self, sent: Any, built: Any) -> bool:
+        is_kept = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
+        return is_kept or find_change(sent, built) is None
+
+    def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
+        if type(sent) is dict and not all(map(self._is_same, sent, built)):
+            return False
+        count = len(self.patches)
+        copies = _parts_of(built)
+        for step, item in _parts_of(sent).items():
+            if not self.compare(item, copies.get(step, ABSENT), [*path, step]):
+                del self.patches[count:]
+                return False
+        return True
+
+    def _compare_objects(self, sent: Any, built: Any, path: list[Any]) -> None:
+        self._visited.add(id(sent))
+        patch: Patch = {_OWN: {}, _DERIVED: {}, _REPLACED: []}
+        inputs = inputs_of(sent)
+        copies = state_of(built)
+        for name, item in inputs.items():
+            step = stored_name(type(sent), name)
+            if not self.compare(item, copies.get(name, ABSENT), [*path, step]):
+                with suppress(Misfit, RecursionError):
+                    patch[_OWN][name] = self._snapshots.take(item)
+                    patch[_REPLACED].append(step)
+        for name, item in state_of(sent).items():
+            if name not in inputs:
+                # What can't be stored is left to the constructor. The caller checks the result.
+                with suppress(Misfit, RecursionError):
+                    self._note(patch, type(sent), name, item, copies.get(name, ABSENT))
+        if is_model(type(sent)) and self._settings.exact_types:
+            patch[_UNSET] = sorted(built.model_fields_set - sent.model_fields_set)
+        if entries := {key: entry for key, entry in patch.items() if entry}:
+            self.patches.append({_AT: path} | entries)
+
+    def _note(self, patch: Patch, kind: Any, name: str, item: Any, copy: Any) -> None:
+        """Add an attribute that isn't in the data."""
+        if id(item) in self._visited:
+            return
+        is_derived = find_change(item, copy) is None
+        if is_derived and not self._is_pinned(kind, name, item):
+            return
+        snapshot = self._snapshots.take(item, shared=self._visited)
+        # A constructor may read a secret from the settings, which must not be written to a row.
+        omits_secrets = is_derived or (self._keeps_equal and self._settings.secrets == "refuse")
+        if not (omits_secrets and is_suspect_text(encode_value({name: snapshot}, name))):
+            patch[_DERIVED if is_derived else _OWN][name] = snapshot
+
+    def _is_pinned(self, kind: Any, name: str, item: Any) -> bool:
+        """Return whether to store an attribute that the constructor has reproduced."""
+        is_field = name in field_names(kind)
+        if is_field and is_model(kind) and not self._settings.exact_types:
+            return False
+        # Anything else may be shared with the rest of the process, like a client or a registry.
+        return isinstance(item, (*SCALARS, Enum)) or (is_field and is_plain(item))
+
+
+def _parts_of(value: Any) -> dict[Any, Any]:
+    """Return the parts of an object or of its data, by the steps of a path."""
+    if has_fields(kind := type(value)):
+        return {stored_name(kind, name): item for name, item in state_of(value).items()}
+    if isinstance(value, dict):
+        # Not by position, because jsonb sorts keys.
+        return {_step_of(key): item for key, item in value.items()}
+    return dict(enumerate(value)) if isinstance(value, list | tuple) else {}
+
+
+def _step_of(key: Any) -> str:
+    data = to_data(key)
+    return data if isinstance(data, str) else repr(data)
+
+
+class _Paths:
+    """Follows many paths through a value, and reads each container only once."""
+
+    def __init__(self, root: Any) -> None:
+        self._root = root
+        self._parts: dict[int, dict[Any, Any]] = {}
+
+    def find(self, path: list[Any]) -> Any:
+        value = self._root
+        for step in path:
+            if id(value) not in self._parts:
+                self._parts[id(value)] = _parts_of(value)
+            value = self._parts[id(value)].get(step, ABSENT)
+        return value
+
+
+def apply_patches(built: Any, patches: list[Patch], snapshots: Snapshots) -> None:
+    """Put the recorded state back, or raise Misfit."""
+    paths = _Paths(built)
+    for patch in patches:
+        instance = paths.find(patch[_AT])
+        if not has_fields(type(instance)):
+            if _OWN in patch:
+                raise Misfit("an object with stored attributes is no longer there.")
+            continue
+        state = state_of(instance)
+        for name, snapshot in patch.get(_DERIVED, {}).items():
+            # The class may have lost the attribute, or its enum the member.
+            with suppress(Misfit, ValueError):
+                item = snapshots.restore(snapshot)
+                if name in state and find_change(item, state[name]) is not None:
+                    set_attribute(instance, name, item)
+        for name, snapshot in patch.get(_OWN, {}).items():
+            set_attribute(instance, name, snapshots.restore(snapshot))
+        forget_caches(instance)
+        if is_model(type(instance)):
+            instance.model_fields_set.difference_update(patch.get(_UNSET, ()))
+
+
+def without_derived(patches: list[Patch]) -> list[Patch]:
+    kept = ({key: patch[key] for key in patch if key != _DERIVED} for patch in patches)
+    return [patch for patch in kept if patch.keys() != {_AT}]
+
+
+def carry_patches(patches: list[Patch], old: Any, new: Any) -> list[Patch] | None:
+    """Return the patches for data that was edited, or None if their objects can't be recognized.
+
+    An edited object keeps its own attributes, and derives the others again.
+    """
+    before = _Paths(old)
+    after = _Paths(new)
+    carried = []
+    for patch in patches:
+        path = patch[_AT]
+        first = before.find(path)
+        second = after.find(path)
+        # The items of a list may have changed places.
+        items = [path[: index + 1] for index, step in enumerate(path) if isinstance(step, int)]
+        is_found = isinstance(first, dict) and isinstance(second, dict)
+        if not (is_found and all(_agree(before.find(item), after.find(item)) for item in items)):
+            if _OWN in patch:
+                return None
+        elif first == second:
+            carried.append(patch)
+        elif _OWN in patch:
+            for key in patch.get(_REPLACED, ()):
+                # Data alone didn't give this field's value, so it may not give the new one.
+                if first.get(key) != second.get(key, ABSENT):
+                    return None
+            carried.append({_AT: path, _OWN: patch[_OWN]})
+    return carried
+
+
+def _agree(first: Any, second: Any) -> bool:
+    """Return whether two items are the same, except for added fields."""
+    if isinstance(first, dict) and isinstance(second, dict):
+        return first.items() <= second.items()
+    return bool(first == second)

@@ -1,0 +1,192 @@
+"""Copy a value attribute by attribute, for what its class can't construct from data.
+
+Unlike a pickle, a snapshot imports nothing: it can name only the classes of a catalog. Restoring
+a model or a dataclass runs neither its constructor nor its validators.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Container
+from contextlib import suppress
+from dataclasses import MISSING, fields
+from enum import Enum, EnumType
+from hashlib import sha256
+from typing import Any, Final
+
+from ...exceptions import InvalidPayload
+from .attributes import (
+    data_of_field,
+    field_names,
+    has_fields,
+    is_model,
+    is_plain,
+    is_root_model,
+    set_attribute,
+    state_of,
+    to_data,
+)
+from .builders import Misfit, unknown_field
+from .catalogs import SCALARS, Catalog, adapter_of, name_of
+from .codec import to_json
+
+# No field has such a name, so a search by field can't match these keys.
+_CLASS: Final = "@class"
+_CONTENT: Final = "@content"
+_OTHERS: Final = "@others"
+_EXTRA: Final = "@extra"
+_GIVEN: Final = "@given"
+
+_BUILT_IN: Final[dict[str, Any]] = {
+    "dict": dict,
+    "set": set,
+    "frozenset": frozenset,
+    "bytes": bytes.fromhex,
+}
+
+
+class Snapshots:
+    """Takes and restores the snapshots of one argument, of at most ``budget`` values in all."""
+
+    def __init__(self, catalog: Catalog, budget: int = 0) -> None:
+        self._classes = catalog.classes
+        self._budget = budget
+
+    def take(self, value: Any, shared: Container[int] = ()) -> Any:
+        """Return a value as plain data. ``shared`` has the ids of objects that mustn't be copied.
+
+        Raises:
+            Misfit: the value can't be copied.
+        """
+        kind = type(value)
+        self._budget -= 1
+        if self._budget < 0 or id(value) in shared:
+            raise Misfit("it is too large, or refers to itself.")
+        if kind in (list, tuple):
+            return kind(self.take(item, shared) for item in value)
+        if kind is dict and all(type(key) is str and key != _CLASS for key in value):
+            return {key: self.take(item, shared) for key, item in value.items()}
+        if kind is dict:
+            return {_CLASS: "dict", _CONTENT: self.take(list(map(list, value.items())), shared)}
+        if kind in (set, frozenset):
+            members = self.take(list(value), shared)
+            return {_CLASS: kind.__name__, _CONTENT: sorted(members, key=repr)}
+        if not (has_fields(kind) or isinstance(value, Enum)):
+            return self._take_scalar(value)
+        if self._classes.get(name_of(kind)) is not kind:
+            raise Misfit(f"no annotation names the class {kind.__name__}.")
+        return {_CLASS: name_of(kind)} | self._take_state(value, shared)
+
+    def _take_state(self, instance: Any, shared: Container[int]) -> dict[str, Any]:
+        if isinstance(instance, Enum):
+            return {_CONTENT: to_data(instance)}
+        state = state_of(instance)
+        names = field_names(type(instance))
+        parts: dict[str, Any] = {
+            _CONTENT: {name: state.pop(name) for name in names if name in state}
+        }
+        if is_model(type(instance)):
+            parts[_GIVEN] = sorted(instance.model_fields_set)
+            parts[_EXTRA] = {name: state.pop(name, None) for name in instance.model_extra or ()}
+        parts[_OTHERS] = state
+        return {key: self.take(part, shared) for key, part in parts.items() if part}
+
+    def _take_scalar(self, value: Any) -> Any:
+        if type(value) is bytes:
+            return {_CLASS: "bytes", _CONTENT: value.hex()}
+        for base in type(value).__mro__[:-1]:
+            if base in (*SCALARS, dict, list):
+                break
+            is_known = name_of(base) in self._classes and adapter_of(base) is not None
+            if is_known and is_plain(data := data_of_field(value)):
+                return {_CLASS: name_of(base), _CONTENT: data}
+        if not is_plain(value):
+            raise Misfit(f"its {type(value).__name__} cannot be stored.")
+        return value
+
+    def restore(self, snapshot: Any) -> Any:
+        """Reverse ``take``."""
+        if type(snapshot) in (list, tuple):
+            return type(snapshot)(map(self.restore, snapshot))
+        if type(snapshot) is not dict:
+            return snapshot
+        parts = {key: self.restore(item) for key, item in snapshot.items()}
+        if _CLASS not in parts:
+            return parts
+        kind = self._find_class(parts[_CLASS])
+        if has_fields(kind):
+            return _restore_object(kind, parts)
+        if isinstance(kind, EnumType) or parts[_CLASS] in _BUILT_IN:
+            return kind(parts[_CONTENT])
+        return adapter_of(kind).validate_python(parts[_CONTENT])
+
+    def _find_class(self, name: str) -> Any:
+        if (kind := _BUILT_IN.get(name, self._classes.get(name))) is not None:
+            return kind
+        # It may have moved to another module.
+        short = _without_module(name)
+        found = [kind for kind in self._classes.values() if kind.__qualname__ == short]
+        if len(found) != 1:
+            raise Misfit(f"no annotation names the class {short}.")
+        return found[0]
+
+
+def _without_module(name: str) -> str:
+    return name.partition(":")[2]
+
+
+def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:
+    content = parts.get(_CONTENT, {})
+    names = field_names(kind)
+    if content.keys() - names:
+        raise unknown_field(kind)
+    instance = object.__new__(kind)
+    if is_model(kind):
+        object.__setattr__(instance, "__pydantic_fields_set__", set(parts.get(_GIVEN, ())))
+    if is_model(kind) and not is_root_model(kind):
+        extra = parts.get(_EXTRA, {} if kind.model_config.get("extra") == "allow" else None)
+        object.__setattr__(instance, "__pydantic_extra__", extra)
+        object.__setattr__(instance, "__pydantic_private__", None)
+    if getattr(kind, "__private_attributes__", None):
+        object.__setattr__(instance, "__pydantic_private__", {})
+    for name in names:
+        item = content[name] if name in content else _default_of(kind, name)
+        if item is not MISSING:
+            set_attribute(instance, name, item)
+    for name, item in parts.get(_OTHERS, {}).items():
+        set_attribute(instance, name, item)
+    return instance
+
+
+def _default_of(kind: Any, name: str) -> Any:
+    """Return the value of a field that was added after the snapshot was taken."""
+    if not is_model(kind):
+        field = next(field for field in fields(kind) if field.name == name)
+        if field.default_factory is not MISSING:
+            return field.default_factory()
+        if field.default is not MISSING or not field.init:
+            return field.default
+    elif not kind.model_fields[name].is_required():
+        return kind.model_fields[name].get_default(call_default_factory=True)
+    raise Misfit(f"the field {kind.__name__}.{name} is missing.")
+
+
+def fingerprint(value: Any) -> str:
+    """Return a hash of what ``==`` compares, to tell apart objects that have the same data."""
+    kind = type(value)
+    parts: list[Any] = []
+    if has_fields(kind):
+        state = state_of(value)
+        if not is_model(kind):
+            state = {field.name: state.get(field.name) for field in fields(kind) if field.compare}
+        parts = [kind.__qualname__, fingerprint(state)]
+    elif isinstance(value, Enum):
+        parts = [kind.__qualname__, value.name]
+    elif isinstance(value, dict | set | frozenset):
+        parts = sorted(map(fingerprint, value.items() if isinstance(value, dict) else value))
+    elif isinstance(value, list | tuple):
+        parts = list(map(fingerprint, value))
+    else:
+        with suppress(InvalidPayload):
+            parts = [to_json(data_of_field(value), ("value",))]
+    return sha256(json.dumps(parts).encode()).hexdigest()[:32]

@@ -1,0 +1,45 @@
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.definitions.registry import registry
+
+
+@pytest.fixture
+def seen():
+    return []
+
+
+@pytest.fixture
+def annotated(declare, seen):
+    """Declare the job again with another annotation, as a deploy does."""
+
+    def annotated(annotation, *, failures=0, **options):
+        errors = [ConnectionError] * failures
+
+        def handler(value):
+            seen.append(value)
+            if errors:
+                raise errors.pop()
+
+        handler.__annotations__ = {"value": annotation}
+        registry._definitions.pop("tests.one", None)
+        return declare(name="tests.one", **options)(handler)
+
+    return annotated
+
+
+@pytest.fixture
+def exact(settings):
+    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": True}
+
+
+@pytest.fixture
+def inexact(settings):
+    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": False}
+
+
+@pytest.fixture(params=[False, True], ids=["inexact", "exact"])
+def is_exact(request, settings):
+    settings.PGJOBS = settings.PGJOBS | {"EXACT_TYPES": request.param}
+    return request.param
