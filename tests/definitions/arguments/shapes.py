@@ -159,6 +159,9 @@ class Shapes:
             "path": self.one_of(Path, [Path("a/b")]),
         }
         trait = self.random.choice(list(traits))
+        if trait == "extra" and not all(kind in SCALARS for kind in annotations.values()):
+            # pydantic would apply it to nested dataclasses, and then reject init=False.
+            trait = "none"
         if trait in {"alias", "choices"}:
             inputs["Alias"] = inputs.pop(name)
         if trait in given:
