@@ -26,6 +26,7 @@ from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
 from ...definitions.attempts.sealing import CURSOR, RESULT, UNREADABLE, show_log
+from ...definitions.attempts.typed_results import unwrapped
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
@@ -420,7 +421,7 @@ def show_result(job: CompletedJob) -> str | None:
     if (result := RESULT.show(job.pk, job.result)) is None:
         return None
     try:
-        return display(decode_stored(result))
+        return display(decode_stored(unwrapped(result)))
     except UndecodablePayload:
         return str(result)
 

@@ -11,10 +11,11 @@ from ...conf import get_connection, get_settings
 from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
+from ..arguments.codec import Typed
 from ..arguments.payloads import decode_stored, unkept_reason
 from ..registry import registry
 from .sealing import RESULT
-from .typed_results import is_typed, rebuild_returned, unboxed, with_members
+from .typed_results import decode_typed, is_typed, rebuild_returned, with_members
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -52,24 +53,24 @@ def decode_result(job_id: int, stored: Any) -> Any:
 def load_result(job_id: int, stored: Any, job_name: str) -> Any:
     """Like ``decode_result``, but rebuild objects, which runs validators. May return a Misfit."""
     unsealed = RESULT.unseal(job_id, stored)
-    data = decode_stored(unsealed)
     if is_typed(unsealed):
-        return _rebuild(job_id, job_name, unboxed(data))
+        return _rebuild(job_id, job_name, decode_typed(unsealed))
+    data = decode_stored(unsealed)
     if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
         return with_members(job.function, data)
     return data
 
 
-def _rebuild(job_id: int, job_name: str, data: Any) -> Any:
+def _rebuild(job_id: int, job_name: str, typed: Typed) -> Any:
     if (definition := registry.find(job_name)) is None:
-        return data
+        return typed.data
     try:
-        return rebuild_returned(definition.function, data)
+        return rebuild_returned(definition.function, typed)
     except InvalidPayload as error:
         if has_exact_outcomes():
             return Misfit(str(error))
         logger.warning("%s It is read as plain data: id=%s name=%s", error, job_id, job_name)
-        return data
+        return typed.data
 
 
 def check_fits(job_id: int, loaded: Any) -> Any:

@@ -2,12 +2,16 @@
 
 Such a result is stored as ``{"$unkept": {"$unkept": <data>}}``. Releases from 0.7 on unwrap both
 layers and get the data, whereas they can't read a result with a new tag. No plain result has two
-layers, so a returned dict stays a dict. They unwrap only arrays and objects, so any other data,
-such as the value of an enum member, is boxed as ``{"$value": <data>}``.
+layers, so a returned dict stays a dict. For the same readers:
+
+- The object's notes, if it has any, are in one more key of the data, ``$notes``.
+- A scalar, which they can't unwrap, is boxed as ``{"$value": <data>}``. So is a list with notes.
+- The tag ``$pairs`` is spelled ``$unkept``, so they get a list of pairs.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from enum import EnumType
@@ -19,16 +23,17 @@ from django.db import connections, transaction
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
-from ..arguments.codec import UNKEPT, Typed, split_tag
-from ..arguments.objects import classes_in, rebuild, to_storable
-from ..arguments.old_workers import guard_result, unguard_result
-from ..arguments.payloads import encode_result
+from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
+from ..arguments.objects import classes_in, rebuild, to_noted
+from ..arguments.old_workers import unguard_result
+from ..arguments.payloads import decode_stored, encode, encode_result
 from ..arguments.signatures import annotation_of, read_signature
 
 Handler = Callable[..., Any]
 
 _NAME: Final = "result"
 _BOX: Final = "$value"
+_NOTES: Final = "$notes"
 
 
 def returned_classes(handler: Handler) -> list[Any]:
@@ -45,13 +50,11 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
         with _named_result(), _savepoints():
-            typed = to_storable(_receiver_of(handler), _NAME, result)
+            typed = to_noted(_receiver_of(handler), _NAME, result)
         if not isinstance(typed, Typed):
             raise
-    data = typed.data
-    if isinstance(data, str | int | float | None) or _is_box(data):
-        data = {_BOX: data}
-    return guard_result(guard_result(encode_result(data, max_bytes=max_bytes)))
+    encoded = json.loads(encode_result(Typed(_boxed(typed)), max_bytes=max_bytes))[TYPED]
+    return encode({UNKEPT: {UNKEPT: _retagged(encoded, PAIRS, UNKEPT)}})
 
 
 def is_typed(unsealed: Any) -> bool:
@@ -64,35 +67,55 @@ def unwrapped(unsealed: Any) -> Any:
     """Return the encoded data of any result, for display."""
     if not is_typed(unsealed):
         return unguard_result(unsealed)
-    encoded = unsealed[UNKEPT][UNKEPT]
-    content = split_tag(encoded)[1]
-    return content[_BOX] if _is_box(content) else encoded
+    return to_json(Typed(decode_typed(unsealed).data), (_NAME,))[TYPED]
 
 
-def unboxed(decoded: Any) -> Any:
-    """Return the data of a decoded result that ``is_typed``."""
-    return decoded[_BOX] if _is_box(decoded) else decoded
+def decode_typed(unsealed: Any) -> Typed:
+    """Return the data and notes of a result that ``is_typed``, or raise UndecodablePayload."""
+    data = decode_stored(_retagged(unsealed[UNKEPT][UNKEPT], UNKEPT, PAIRS))
+    if not isinstance(data, dict):
+        return Typed(data)
+    notes = data.pop(_NOTES, {})
+    return Typed(data.get(_BOX, data), notes)
 
 
-def rebuild_returned(handler: Handler, data: Any) -> Any:
+def rebuild_returned(handler: Handler, typed: Typed) -> Any:
     """Return the object that a handler has returned, or raise InvalidPayload. Runs validators."""
     if not returned_classes(handler):
-        return data
+        return typed.data
     with _named_result():
-        return rebuild(_receiver_of(handler), _NAME, Typed(data))
+        return rebuild(_receiver_of(handler), _NAME, typed)
 
 
 def with_members(handler: Handler, plain: Any) -> Any:
     """Restore the members of choices in a result. They are stored as their plain values."""
     if all(isinstance(kind, EnumType) for kind in returned_classes(handler)):
         with suppress(InvalidPayload):
-            if (rebuilt := rebuild_returned(handler, plain)) == plain:
+            if (rebuilt := rebuild_returned(handler, Typed(plain))) == plain:
                 return rebuilt
     return plain
 
 
-def _is_box(data: Any) -> bool:
-    return isinstance(data, dict) and data.keys() == {_BOX}
+def _boxed(typed: Typed) -> Any:
+    data = typed.data
+    notes = {_NOTES: typed.notes} if typed.notes else {}
+    if isinstance(data, dict) and data.keys().isdisjoint({_BOX, _NOTES}):
+        return data | notes
+    if notes or isinstance(data, dict | str | int | float | None):
+        return {_BOX: data} | notes
+    return data
+
+
+def _retagged(encoded: Any, old: str, new: str) -> Any:
+    """Replace a type tag throughout an encoded value, but no dict's key that looks like it."""
+    tag, content = split_tag(encoded)
+    if isinstance(content, list):
+        content = [_retagged(item, old, new) for item in content]
+    elif isinstance(content, dict):
+        content = {key: _retagged(item, old, new) for key, item in content.items()}
+    if tag is None:
+        return content
+    return {new if tag == old else tag: content}
 
 
 @lru_cache(1024)

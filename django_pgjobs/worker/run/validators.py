@@ -26,10 +26,10 @@ def may_validate_arguments(definition: JobDefinition, attempts: Sequence[Attempt
     for attempt in attempts:
         job = attempt.job
         is_outdated = job.payload_version < definition.payload_version
-        if TYPED in job.payload or has_encrypted(job.payload) or is_outdated:
-            function = definition.schema or definition.function
+        is_converted = is_outdated or attempt.context.slot is not None
+        if is_converted or TYPED in job.payload or has_encrypted(job.payload):
             names = definition.signature.parameters
-            return any(classes_in(annotation_of(function, name)) for name in names)
+            return any(classes_in(annotation_of(definition.receiver, name)) for name in names)
     return False
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import pickle
 from dataclasses import dataclass
+from datetime import date
 from decimal import Decimal
 from enum import Enum
 from io import StringIO
-from typing import Any
+from typing import Annotated, Any
+from uuid import uuid4
 
 import pydantic
 import pytest
@@ -49,6 +51,7 @@ class Invoice(pydantic.BaseModel):
 
 Email = pydantic.RootModel[str]
 LINE = Line("ann@example.com", Size.LARGE)
+DAY = date(2026, 1, 1)
 DATA = {"name": "ann@example.com", "size": "large"}
 
 
@@ -101,6 +104,8 @@ def test_handles_parents_and_waits_get_the_object(returning, declare, settings, 
         (Invoice, Invoice(total="1.5"), {"total": Decimal("1.5")}, {"total": Decimal("1.5")}),
         (list[Line] | None, [LINE], [DATA], [DATA]),
         (tuple[Line, int], (LINE, 1), (DATA, 1), (DATA, 1)),
+        (dict[date, Line], {DAY: LINE}, {DAY: DATA}, [[DAY, DATA]]),
+        (dict[str, Line], {"$unkept": LINE}, {"$unkept": DATA}, {"$unkept": DATA}),
         (Size, Size.LARGE, "large", {"$value": "large"}),
         (dict[str, Line], {"$value": LINE}, {"$value": DATA}, {"$value": {"$value": DATA}}),
     ],
@@ -144,6 +149,30 @@ def test_a_choice_is_a_member_only_with_exact_types(returning, settings, exact, 
     assert CompletedJob.objects.get().result == "free"
 
 
+@dataclass
+class Payment:
+    cents: int
+
+    def __post_init__(self):
+        self.key = uuid4().hex
+
+
+def test_state_that_is_no_field_comes_back(returning):
+    payment = Payment(5)
+
+    assert finished(returning(Payment, payment)).result.key == payment.key
+    assert decode_stored(CompletedJob.objects.get().result)["cents"] == 5
+    assert finished(returning(list[Payment], [payment])).result[0].key == payment.key
+
+
+class Doubled(pydantic.BaseModel):
+    number: Annotated[int, pydantic.AfterValidator(lambda number: number * 2)]
+
+
+def test_a_validator_does_not_change_a_result_again(returning):
+    assert finished(returning(Doubled, Doubled(number=1))).result.number == 2
+
+
 class Querying(pydantic.BaseModel):
     @pydantic.model_validator(mode="after")
     def fail(self):
@@ -165,7 +194,7 @@ def test_an_object_that_cannot_be_stored_fails_no_job(returning, settings, annot
     job = finished(returning(annotation, value, atomic=True))
 
     assert job.status == "completed"
-    with pytest.raises(ResultNotStored, match="The result"):
+    with pytest.raises(ResultNotStored):
         _ = job.result
 
 

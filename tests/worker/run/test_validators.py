@@ -9,9 +9,10 @@ from datetime import timedelta
 
 import pytest
 from asgiref.sync import async_to_sync
+from django.core.management import call_command
 from django.urls import reverse
 
-from django_pgjobs import aget_job, get_job
+from django_pgjobs import aget_job, get_job, operations
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob, JobAttempt
 from django_pgjobs.testing import advance, run_jobs
@@ -66,6 +67,29 @@ def test_a_validator_may_query_on_every_async_path(db, declare, settings, monkey
     run_jobs()
 
     assert async_to_sync(read)(job.id) == [signup, signup]
+
+
+@pytest.mark.parametrize("source", ["schedule", "upcast"])
+def test_a_validator_may_query_when_the_worker_converts_plain_data(
+    db, declare, settings, monkeypatch, source
+):
+    monkeypatch.setattr(Signup, "validate", lambda self: ActiveJob.objects.exists())
+    data = {"signup": {"name": "ann"}}
+
+    @declare(payload_version=2, upcast=lambda arguments, version: data)
+    async def register(signup: Signup):
+        return signup.name
+
+    if source == "schedule":
+        operations.put_schedule(register, name="daily", cron="@daily", arguments=data)
+        call_command("pgjobs_schedules", "daily", "--run")
+        ActiveJob.objects.update(payload=data)
+    else:
+        register.enqueue(None)
+        ActiveJob.objects.update(payload={}, payload_version=1)
+    settings.PGJOBS = {"EXACT_TYPES": True}
+
+    assert [run.result for run in run_jobs()] == ["ann"]
 
 
 def test_a_cancelled_task_keeps_the_result_that_it_is_validating(make_loop, monkeypatch):
@@ -144,7 +168,7 @@ def test_a_renamed_parameter_waits_without_limit(db, register, settings):
     assert ActiveJob.objects.values_list("claims", "attempt").get() == (2, 0)
 
 
-@pytest.mark.parametrize("is_from_0_9", [True])
+@pytest.mark.parametrize("is_from_0_9", [False, True])
 def test_health_and_staff_see_no_rejected_value(
     site, register, client_of, monkeypatch, is_from_0_9
 ):
