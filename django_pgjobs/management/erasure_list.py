@@ -101,7 +101,7 @@ def _person_of(number: int, text: str) -> Person:
     try:
         return Person(text=text)
     except OperationError as error:
-        raise CommandError(f"Line {number}: {error}") from None
+        raise CommandError(f"Line {number}: {error} If it is a heading, remove it.") from None
 
 
 def _cells_of(line: str) -> list[str]:

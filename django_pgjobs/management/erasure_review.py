@@ -23,7 +23,10 @@ from .erasure_list import ErasureList, refuse_columns
 
 #: A word with a digit, a phone number or an IBAN.
 _ID: Final = re.compile(r"(?=.*\d)(?:\S+|[\d\s()+./-]+|[A-Z]{2}\d\d(?: [A-Z\d]{1,4}){3,})")
-_DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:\d\d?[./-]){1,2}(?:19|20)\d\d")
+_DATE: Final = re.compile(r"\d{4}-\d\d(?:-\d\d)?|(?:[HQ]?\d\d?[./-]){0,2}(?:19|20)\d\d")
+
+#: A phone number, an IBAN or a UUID has at least this many digits, and a heading has fewer.
+_DIGITS_OF_LONG_ID: Final = 7
 
 #: A shard's alias, and something on that shard.
 Match = tuple[str, Subject]
@@ -67,7 +70,7 @@ class ListReview:
         """Refuse the lines that are unlike the others, and may select other people's jobs."""
         problems = {}
         for number, extra in self._find_extra(_find_non_ids(self._listed)).items():
-            problems[number] = f"is not an address or an id, but adds {len(extra):,} matches"
+            problems[number] = f"is unlike the other lines, and adds {len(extra):,} matches"
         for number, extra in self._find_extra(_find_non_addresses(self._listed)).items():
             if self._has_several_addressees(extra):
                 problems[number] = (
@@ -133,7 +136,11 @@ def _find_non_addresses(listed: ErasureList) -> list[int]:
 
 
 def _find_non_ids(listed: ErasureList) -> list[int]:
-    return _find_unlike(listed, _is_address_or_id) if get_settings().strict_erasure_lists else []
+    if not get_settings().strict_erasure_lists:
+        return []
+    if any(_is_address(person.text or "") for person in listed.entries.values()):
+        return _find_unlike(listed, lambda text: _is_address(text) or _is_long_id(text))
+    return _find_unlike(listed, _is_id)
 
 
 def _find_unlike(listed: ErasureList, is_usual: Callable[[str], bool]) -> list[int]:
@@ -149,8 +156,12 @@ def _is_address(text: str) -> bool:
     return bool(ADDRESS.search(normalize("NFC", text)))
 
 
-def _is_address_or_id(text: str) -> bool:
-    return _is_address(text) or bool(_ID.fullmatch(text) and not _DATE.fullmatch(text))
+def _is_id(text: str) -> bool:
+    return bool(_ID.fullmatch(text) and not _DATE.fullmatch(text))
+
+
+def _is_long_id(text: str) -> bool:
+    return _is_id(text) and sum(map(str.isdigit, text)) >= _DIGITS_OF_LONG_ID
 
 
 def _refuse(problems: dict[int, str]) -> CommandError:

@@ -194,7 +194,7 @@ def _describe_doubts(names: list[str]) -> str:
     return (
         f"Doubtful matches are left alone: {len(names):,}, such as {', '.join(names[:5])}. They "
         "have the text inside a longer one, have the value in an object's id, or descend from a "
-        "tagged job through a unique job. Look at the jobs with pgjobs_show, and erase this "
+        "tagged job through a unique job. Look at the jobs in the admin, and erase this "
         "person's with another --argument or a longer --text. If the rest are other people's, "
         "you are done."
     )

@@ -107,10 +107,21 @@ def test_a_line_passes_if_another_option_selects_its_jobs(erase_list, is_strict)
     assert erase_list("Ann Lee\n@", "--tag=customer:1", is_strict=is_strict) == 2
 
 
-@pytest.mark.parametrize("text", ["Subscriber\n@", "Subscriber\nC10421", "2026-12-31\nC10421"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Subscriber\n@",
+        "Subscriber\nC10421",
+        "2026-12-31\nC10421",
+        "2026\n@",
+        "Phone1\n@",
+        "2026\nC10421",
+        "Q4-2026\nC10421",
+    ],
+)
 @pytest.mark.parametrize("is_strict", [False, True])
 def test_only_a_strict_list_stops_at_any_line_that_adds_jobs(erase_list, text, is_strict):
-    collect.enqueue(user=7, body=NOTICE)
+    collect.enqueue(user=7, body=NOTICE, subject="Phone1 in Q4-2026")
     options = []
 
     if is_strict:
