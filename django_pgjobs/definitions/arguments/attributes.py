@@ -23,6 +23,10 @@ COLLECTIONS: Final = (list, tuple, set, frozenset)
 ABSENT: Final[Any] = object()
 
 
+class Unhashables(list[Any]):
+    """The data of a set of frozen objects, or of a dict that has them as keys."""
+
+
 def is_model(kind: Any) -> bool:
     return hasattr(kind, "model_fields")
 
@@ -151,8 +155,7 @@ def to_data(value: Any, leaf: Callable[[Any], Any] = lambda value: value) -> Any
     try:
         return kind(items)
     except TypeError:
-        # A frozen object can be a key or a member of a set, but its data can't.
-        return sorted(items, key=repr)
+        return Unhashables(sorted(items, key=repr))
 
 
 def data_of_field(value: Any) -> Any:

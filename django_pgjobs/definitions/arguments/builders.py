@@ -9,7 +9,7 @@ from enum import Enum, EnumType
 from functools import cache
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
-from .attributes import COLLECTIONS, inputs_of, is_model, is_root_model, to_data
+from .attributes import COLLECTIONS, Unhashables, inputs_of, is_model, is_root_model, to_data
 from .catalogs import (
     aliases_of,
     catalog_of,
@@ -192,6 +192,9 @@ def _choose(data: Any, choices: tuple[Any, ...]) -> Any:
 
 def _is_kept(stored: Any, rebuilt: Any) -> bool:
     """Return False if a model has ignored stored data, as it would after a field's rename."""
+    if isinstance(rebuilt, Unhashables):
+        # A worker of 0.9 fails here, and would try the next member of a union.
+        return False
     if isinstance(stored, dict) and isinstance(rebuilt, dict):
         has_keys = set(map(str, stored)) <= set(map(str, rebuilt))
         return has_keys and all(_is_kept(item, rebuilt.get(key)) for key, item in stored.items())

@@ -25,6 +25,7 @@ from .attributes import (
     is_equal,
     is_model,
     is_plain,
+    members_in,
     set_attribute,
     state_of,
     stored_name,
@@ -49,7 +50,7 @@ Patch = dict[str, Any]
 class Comparison:
     """Collects the patches that turn a built copy into the value that was sent.
 
-    With ``keeps_equal``, a scalar that was converted to an equal one stays converted.
+    With ``keeps_equal``, a plain value that became an equal one, such as a choice, stays so.
     """
 
     def __init__(self, snapshots: Snapshots, *, keeps_equal: bool) -> None:
@@ -74,7 +75,9 @@ class Comparison:
 
     def _is_same(self, sent: Any, built: Any) -> bool:
         is_kept = self._keeps_equal and is_plain(sent) and is_equal(sent, built)
-        return is_kept or find_change(sent, built) is None
+        if is_kept and next(members_in(sent), None) is None:
+            return True
+        return find_change(sent, built) is None
 
     def _compare_items(self, sent: Any, built: Any, path: list[Any]) -> bool:
         if type(sent) is dict and not all(map(self._is_same, sent, built)):

@@ -108,11 +108,14 @@ ORDINARY = {
     "keys": model(a=dict[date, int], b=dict[UUID, int])(a={DAY: 1}, b={UUID(int=1): 2}),
     "free text": Mixed(reason="other"),
     "text like a member": Mixed(reason="live"),
+    "member like a text": model(a=str | Plan).model_construct(a=Plan.FREE),
     "blank choice": Mixed(plan=""),
     "literal": model(a=Literal[Mode.LIVE])(a=Mode.LIVE),
     "path": model(a=(int, pydantic.Field(validation_alias=pydantic.AliasPath("b", 0))))(b=[1]),
     "json": model(a=pydantic.Json[list[int]], b=pydantic.HttpUrl)(a="[1]", b="https://a.example"),
-    "parsed": model(a=Annotated[list[str], pydantic.BeforeValidator(str.split)])(a="b c"),
+    "parsed": model(a=Annotated[list[str], pydantic.BeforeValidator(lambda a: a.split())])(
+        a="b c"
+    ),
     "doubled": model(a=Annotated[int, pydantic.AfterValidator(lambda a: a * 2)])(a=1),
     "set of models": model(a=set[Cached])(a={Cached(number=1), Cached(number=2)}),
     "binary": model(a=bytes)(a=b"\xff\x00"),
@@ -139,7 +142,13 @@ def test_a_generic_dataclass(annotated, is_exact):
 
 
 @pytest.mark.parametrize(
-    ("value", "release"), [(Mixed(), "0.9"), (Payment(1), "0.10"), (ORDINARY["keys"], "0.10")]
+    ("value", "release"),
+    [
+        (Mixed(), "0.9"),
+        (Payment(1), "0.10"),
+        (ORDINARY["keys"], "0.10"),
+        (ORDINARY["set of models"], "0.10"),
+    ],
 )
 def test_old_workers_get_only_what_they_can_rebuild(annotated, is_exact, value, release):
     annotated(type(value)).enqueue(value)
@@ -436,6 +445,22 @@ def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, admin_cl
     page = url("activejob", "change", job.id)
     assert page in found
     assert "canary" not in found + admin_client.get(page).text
+
+
+def test_date_keys_can_be_shown_and_cloned(annotated, admin_client, capsys):
+    value = ORDINARY["keys"]
+    job = annotated(type(value)).enqueue(value)
+    call_command("pgjobs_show", job.id)
+    row = ActiveJob.objects.get()
+    text = CloneForm(row).fields["value"].initial
+    form = CloneForm(row, {"arg-value": text.replace("2027", "2028")})
+    assert not form.errors
+    operations.clone(job.id, arguments=form.cleaned_data["arguments"])
+
+    assert "2027-01-01" in capsys.readouterr().out
+    for page in (url("activejob"), url("activejob", "change", job.id)):
+        assert admin_client.get(page, follow=True).status_code == 200
+    assert enqueued("tests.one")[1]["value"].a == {date(2028, 1, 1): 1}
 
 
 def refuse(value):
