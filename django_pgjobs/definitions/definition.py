@@ -18,7 +18,7 @@ from ..store.enqueue import KeyPolicy
 from .arguments.builders import by_name_option
 from .arguments.codec import Typed
 from .arguments.inputs import from_upcast
-from .arguments.objects import rebuild, to_noted, without_values
+from .arguments.objects import rebuild, to_storable, without_values
 from .arguments.protection import encrypt_option, encrypt_problems, redact_problems
 from .arguments.signatures import (
     check_function,
@@ -253,7 +253,7 @@ class JobDefinition:
 
     def storable(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Replace models, dataclasses and enum members with data, or raise InvalidPayload."""
-        return {k: to_noted(self.receiver, k, v) for k, v in arguments.items()}
+        return {k: to_storable(self.receiver, k, v) for k, v in arguments.items()}
 
     def rebuilt(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """Reverse ``storable``, or raise InvalidPayload if the data no longer fits."""

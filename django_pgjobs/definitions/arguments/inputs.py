@@ -17,7 +17,7 @@ from .objects import (
     for_many_runs,
     rebuild,
     rebuild_input,
-    to_noted,
+    to_storable,
     warn_of_inexact,
     without_patches,
 )
@@ -39,7 +39,7 @@ def encode_call(receiver: Receiver, arguments: Arguments, *, max_bytes: int, set
         raise
     except InvalidPayload:
         pass
-    stored = {name: to_noted(receiver, name, value) for name, value in arguments.items()}
+    stored = {name: to_storable(receiver, name, value) for name, value in arguments.items()}
     with suppress(PayloadTooLarge):
         return encode_payload(stored, max_bytes=max_bytes, setting=setting)
     reason = "it is too large"
@@ -72,7 +72,7 @@ def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:
     """Return the arguments that a schedule stores, or raise InvalidPayload."""
     stored = {}
     for name, given in arguments.items():
-        value = to_noted(receiver, name, given)
+        value = to_storable(receiver, name, given)
         if isinstance(value, Typed):
             value = for_many_runs(receiver, name, value)
         elif not is_model(receiver):
@@ -105,7 +105,7 @@ def from_upcast(receiver: Receiver, upcasted: Arguments, stored: Arguments) -> d
             converted[name] = value
             if former or is_added:
                 with suppress(InvalidPayload):
-                    converted[name] = to_noted(receiver, name, value)
+                    converted[name] = to_storable(receiver, name, value)
         elif former or (is_added and classes_in(annotation)):
             converted[name] = edited(receiver, name, to_data(value), former)
         else:

@@ -36,7 +36,6 @@ __all__ = [
     "rebuild",
     "rebuild_input",
     "to_data",
-    "to_noted",
     "to_storable",
     "warn_of_inexact",
     "without_patches",
@@ -55,14 +54,6 @@ _LOST: Final = "@lost"
 
 
 def to_storable(function: Callable[..., Any], name: str, value: Any) -> Any:
-    """Like ``to_noted``, for a caller that stores only the data, which must suffice."""
-    typed = to_noted(function, name, value)
-    if isinstance(typed, Typed) and typed.notes.keys() & {FINGERPRINT, _LENIENT}:
-        raise _invalid(name, "would not arrive equal. Compare its types with the annotations.")
-    return typed
-
-
-def to_noted(function: Callable[..., Any], name: str, value: Any) -> Any:
     """Return an object as Typed, unless it can be stored as it is or its annotation lacks it.
 
     Raises:

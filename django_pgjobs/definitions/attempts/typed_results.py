@@ -24,7 +24,7 @@ from django.db import connections, transaction
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
-from ..arguments.objects import classes_in, rebuild, to_noted
+from ..arguments.objects import classes_in, rebuild, to_storable
 from ..arguments.old_workers import unguard_result
 from ..arguments.payloads import decode_stored, encode, encode_result
 from ..arguments.signatures import annotation_of, read_signature
@@ -50,7 +50,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
         with _named_result(), _savepoints():
-            typed = to_noted(_receiver_of(handler), _NAME, result)
+            typed = to_storable(_receiver_of(handler), _NAME, result)
         if not isinstance(typed, Typed):
             raise
     encoded = json.loads(encode_result(Typed(_boxed(typed)), max_bytes=max_bytes))[TYPED]
