@@ -17,6 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, date, datetime, timedelta
 from hashlib import sha256
+from posixpath import dirname
 from secrets import token_hex
 from typing import Any, Final, NamedTuple
 
@@ -39,7 +40,7 @@ FILE_MARK: Final = f'"{_FILE}"'
 _FOLDER: Final = "pgjobs"
 
 #: Only files with such names are read or deleted, so a forged payload cannot reach other files.
-_NAME: Final = re.compile(rf"{_FOLDER}/\d{{4}}-\d\d-\d\d/[0-9a-f]{{32}}\.json")
+_NAME: Final = re.compile(rf"{_FOLDER}/(?P<day>\d{{4}}-\d\d-\d\d)/[0-9a-f]{{32}}\.json")
 
 #: Upper bound on the size of a reference in a payload.
 _REFERENCE_BYTES: Final = 150
@@ -131,7 +132,7 @@ def list_files(*, before: date = date.max, since: date = date.min) -> set[str]:
     """Return the names of the files that were written between two UTC dates."""
     with _storage("list its files") as storage:
         folders = [f"{_FOLDER}/{day}" for day in _days(storage) if str(since) <= day < str(before)]
-        names = [f"{folder}/{file}" for folder in folders for file in storage.listdir(folder)[1]]
+        names = [name for folder in folders for name in _list_folder(storage, folder)]
     return set(filter(_NAME.fullmatch, names))
 
 
@@ -212,19 +213,36 @@ def _read(file: PayloadFile) -> bytes | None:
         try:
             with storage.open(file.name) as stream:
                 content: bytes = stream.read()
-        except FileNotFoundError:
+        except Exception as error:
             # If no folders exist at all, the volume may just not be mounted yet.
-            if not _days(storage):
+            if not (_is_missing(storage, file.name, error) and _days(storage)):
                 raise
             return None
     return content
 
 
-def _days(storage: Storage) -> list[str]:
+def _is_missing(storage: Storage, name: str, error: Exception) -> bool:
+    """Return whether a read failed because the file doesn't exist."""
+    if isinstance(error, OSError):
+        return isinstance(error, FileNotFoundError)
+    # A backend may have its own exception for this, as Azure's does. The listing has to agree,
+    # because exists() can also be false for a file that the backend was unable to check.
+    return not storage.exists(name) and name not in _list_folder(storage, dirname(name))
+
+
+def _days(storage: Storage) -> set[str]:
     try:
-        return storage.listdir(_FOLDER)[0]
+        folders, files = storage.listdir(_FOLDER)
     except FileNotFoundError:
-        return []
+        return set()
+    # Azure lists no folders, but every file below them, by its path in the container.
+    matches = filter(None, map(_NAME.search, files))
+    return {*folders, *(match["day"] for match in matches)}
+
+
+def _list_folder(storage: Storage, folder: str) -> list[str]:
+    _, files = storage.listdir(folder)
+    return [f"{folder}/{_stem_of(file)}" for file in files]
 
 
 @contextmanager
