@@ -2,11 +2,11 @@
 #
 #     docker compose --file example_project/deploy/compose.yaml up --build
 
+# Each service gets its own image name, because parallel builds of one tag can collide.
 x-shop: &shop
   build:
     context: ../..
     dockerfile: example_project/deploy/Dockerfile
-  image: shop
   environment:
     DATABASE_URL: postgres://shop:shop@database/shop
     EMAIL_HOST: mail

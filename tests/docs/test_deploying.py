@@ -55,6 +55,12 @@ def test_a_worker_has_the_time_that_it_needs_to_stop(file):
     assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SLACK
 
 
+def test_compose_names_only_the_image_that_it_does_not_build():
+    text = (DEPLOY / "compose.yaml").read_text(encoding="utf-8")
+
+    assert re.findall(r"image: (\w+)", text) == ["postgres"]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["shop-worker@.service", "shop-maintenance.service"])
 def test_systemd_understands_each_line_of_a_unit(name, tmp_path):
