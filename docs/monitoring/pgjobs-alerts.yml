@@ -133,9 +133,14 @@ groups:
           summary: In queue {{ $labels.queue }}, {{ $value | humanizePercentage }} of jobs waited longer than five minutes.
 
       - alert: WorkersDie
-        # Every instance reports the same totals, so they must not be added up.
+        # Every instance reports the same totals, so they must not be added up. A new series counts from 0, as in JobsDie.
         expr: >
-          sum by (queue) (max by (job, shard, queue, job_name) (increase(pgjobs_lost_attempts_total[10m]))) > 10
+          sum by (queue) (clamp_min(max by (job, shard, queue, job_name) (pgjobs_lost_attempts_total) - (
+            max by (job, shard, queue, job_name) (pgjobs_lost_attempts_total offset 10m)
+            or max by (job, shard, queue, job_name) (last_over_time(pgjobs_lost_attempts_total[1d] offset 10m))
+            or (0 * max by (job, shard, queue, job_name) (pgjobs_lost_attempts_total)
+            and on (job, shard) max_over_time(pgjobs_up[1d] offset 10m) == 1)
+          ), 0)) > 10
         labels:
           severity: ticket
         annotations:

@@ -126,6 +126,21 @@ tests:
         values: 0x9 6x10
     alert_rule_test:
       - {eval_time: 12m, alertname: WorkersDie, exp_alerts: []}
+  - name: the first lost attempts of a job name count
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop"}
+        values: 1x30
+      - series: pgjobs_lost_attempts_total{job="shop", queue="default", job_name="shop.pay"}
+        values: _x15 12x15
+    alert_rule_test:
+      - eval_time: 17m
+        alertname: WorkersDie
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: default}
+            exp_annotations:
+              summary: Queue default lost 12 attempts in ten minutes to dead workers or expired leases.
+      - {eval_time: 28m, alertname: WorkersDie, exp_alerts: []}
   - name: a breaker that is open on one of two shards
     interval: 1m
     input_series:
