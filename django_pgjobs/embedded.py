@@ -43,7 +43,7 @@ from .sentry import empty_scope
 from .store.outages import outages_as_operational
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
-from .worker.options import WorkerOptions
+from .worker.options import COMMAND_CONCURRENCY, WorkerOptions
 from .worker.run.connections.cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.startup import flush_each_line, note_embedding
@@ -89,6 +89,9 @@ def run_worker_here(
     note_embedding(sys._getframe(1).f_globals)
     worker_check.acquire(blocking=False)
     settings = get_settings()
+    # A chosen number of processes is a maximum, and the process pool takes one of them.
+    chosen = settings.process_concurrency
+    commands = chosen - 1 if chosen else COMMAND_CONCURRENCY
     options = WorkerOptions(
         queues=queues,
         is_strict=False,
@@ -96,6 +99,7 @@ def run_worker_here(
         async_concurrency=concurrency,
         settings=settings,
         process_concurrency=1,
+        command_concurrency=min(concurrency, commands),
     )
     worker = EmbeddedWorker(options, maintains=maintains)
     request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)

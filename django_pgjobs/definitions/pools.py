@@ -21,8 +21,25 @@ PROCESSES: Final = "processes"
 
 POOLS: Final = (THREADS, ASYNC, PROCESSES)
 
+#: Child processes for scheduled commands, which mostly wait, and so need no CPU each. A job cannot
+#: declare this pool. A worker without it runs commands in its process pool.
+COMMANDS: Final = "commands"
+
+#: The pools whose handlers run outside the worker's own process.
+CHILD_POOLS: Final = frozenset({PROCESSES, COMMANDS})
+
 #: One for a short job, and two for long jobs that took theirs before they were known to be long.
 _SPARE_THREADS: Final = 3
+
+
+def choose_pool(definition: JobDefinition, default: str = THREADS) -> str:
+    """Return the pool that suits a job. ``default`` is for sync handlers that declare none."""
+    if definition.needs_fresh_process:
+        return COMMANDS
+    if definition.chunk is not None and default == PROCESSES:
+        # A child process takes one job at a time, so it can't fill a chunk.
+        default = THREADS
+    return definition.pool or (ASYNC if definition.is_async else default)
 
 
 def count_spare_threads(

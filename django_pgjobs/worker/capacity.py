@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
 
-from ..definitions.pools import THREADS
+from ..definitions.pools import COMMANDS, THREADS
 from ..store.claim import ClaimedJob
 
 #: The pool of the spare threads, which only the bypass claims for. See claim/bypass.py.
@@ -252,7 +252,7 @@ class Capacity:
                 self._queues[pool].add(queue)
         self._known = frozenset(self._pools)
         # A pool that no declared job uses must not hold back the others.
-        self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE}
+        self.used = set().union(*self._pools.values()) or set(self.loads) - {SPARE, COMMANDS}
 
     @property
     def has_prefetched(self) -> bool:

@@ -13,7 +13,15 @@ from typing import Final
 
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.definition import queue_problems
-from ..definitions.pools import ASYNC, PROCESSES, THREADS, count_spare_threads, count_threads
+from ..definitions.pools import (
+    ASYNC,
+    CHILD_POOLS,
+    COMMANDS,
+    PROCESSES,
+    THREADS,
+    count_spare_threads,
+    count_threads,
+)
 from ..definitions.registry import Registry
 from ..parsing import parse_list, short_repr
 from ..store.connections.backends import read_pool_sizes
@@ -23,6 +31,10 @@ from .pools.pool import pools_wanted
 #: The weight of a queue that was not given one, and the highest that can be given.
 DEFAULT_WEIGHT: Final = 1
 MAX_WEIGHT: Final = 1000
+
+#: How many scheduled commands may run at once, however few CPUs there are. It is low because each
+#: takes the memory of the whole project.
+COMMAND_CONCURRENCY: Final = 4
 
 #: The connections of the claimer, finisher and heartbeat.
 _OWN: Final = 3
@@ -43,6 +55,7 @@ class WorkerOptions:
         async_concurrency: The number of handlers that run concurrently in the event loop.
         pool: The pool for synchronous handlers that do not declare one.
         process_concurrency: The size of the process pool. Defaults to the number of CPUs.
+        command_concurrency: The size of the pool for scheduled commands. See ``sizes``.
         until_empty: Stop when no job is left that could run now.
         shards: The aliases of the shards to serve. Defaults to all.
         steals: Also take jobs from other shards while these have none.
@@ -56,6 +69,7 @@ class WorkerOptions:
     is_concurrency_default: bool = False
     pool: str = THREADS
     process_concurrency: int | None = None
+    command_concurrency: int | None = None
     until_empty: bool = False
     shards: Sequence[str] = ()
     steals: bool = False
@@ -94,14 +108,19 @@ class WorkerOptions:
 
     @property
     def sizes(self) -> dict[str, int]:
-        """The concurrency of each pool, without spare threads."""
-        return {
-            THREADS: self.concurrency,
-            ASYNC: self.async_concurrency,
-            PROCESSES: self.process_concurrency
-            or self.settings.process_concurrency
-            or available_cpus(follows_limit=self.settings.follow_cpu_limit),
-        }
+        """The concurrency of each pool, without spare threads.
+
+        A chosen number of processes is a maximum, so scheduled commands then share that pool.
+        """
+        processes = self.process_concurrency or self.settings.process_concurrency
+        commands = self.command_concurrency
+        if not processes:
+            processes = available_cpus(follows_limit=self.settings.follow_cpu_limit)
+            commands = commands or max(processes, COMMAND_CONCURRENCY)
+        sizes = {THREADS: self.concurrency, ASYNC: self.async_concurrency, PROCESSES: processes}
+        if commands and self.settings.isolate_commands:
+            sizes[COMMANDS] = commands
+        return sizes
 
 
 def parse_queues(text: str) -> dict[str, int]:
@@ -134,8 +153,9 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     per_child = 1
     if extension := find_extension(registry):
         options, per_child = extension.adapt(options), 1 + extension.connections_per_child
-    wanted = pools_wanted(registry, options.pool)
-    children = options.sizes[PROCESSES] * per_child if PROCESSES in wanted else 0
+    sizes = options.sizes
+    wanted = pools_wanted(registry, options.pool, sizes)
+    children = per_child * sum(sizes[pool] for pool in wanted & CHILD_POOLS)
     listens_apart = bool(options.settings.listen and options.settings.listen_database)
     own = _OWN + _OCCASIONAL + listens_apart + maintains
     return own + options.count_threads(registry) + children

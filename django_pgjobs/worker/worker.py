@@ -92,7 +92,7 @@ class Worker:
         self._options = options
         self._settings = settings = options.settings
         self._random = random or SystemRandom()
-        wanted = pools_wanted(registry, options.pool)
+        wanted = pools_wanted(registry, options.pool, options.sizes)
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {n: size for n, size in options.sizes.items() if n in wanted or n != ASYNC}

@@ -302,7 +302,10 @@ def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) 
     jobs = _("Their jobs in flight include: %(names)s.") % {"names": names}
     sentences = [busy, jobs] if counts else [busy]
     definition = registry.peek(job.job_name)
-    if definition is not None and definition.pool and not definition.is_foreign:
+    if definition is not None and definition.needs_fresh_process:
+        text = _("Job #%(job)d needs its own process. To allow more, set PROCESS_CONCURRENCY.")
+        sentences.append(text % {"job": job.pk})
+    elif definition is not None and definition.pool and not definition.is_foreign:
         text = _("Job #%(job)d needs a slot in the pool '%(pool)s'.")
         sentences.append(text % {"job": job.pk, "pool": definition.pool})
     return " ".join(sentences)

@@ -12,7 +12,7 @@ from time import monotonic
 from typing import Final
 
 from ...conf import PgJobsSettings
-from ...definitions.pools import PROCESSES
+from ...definitions.pools import CHILD_POOLS
 from ...schema.gate_names import LIMIT
 from ...states import Outcome
 from ...store.claim import find_orphaned_claims
@@ -49,7 +49,7 @@ class ExhaustionWatch:
     def note(self, attempts: Sequence[Attempt]) -> None:
         """Schedule a check if these new attempts may wait for a slot, or for a new process."""
         pools = {attempt.pool for attempt in attempts if attempt.job.gates}
-        if pools and (PROCESSES in pools or self.capacity.has_prefetched):
+        if pools and (pools & CHILD_POOLS or self.capacity.has_prefetched):
             self._due_at = min(self._due_at, monotonic() + _CHECK_LIMITS_EVERY)
 
     def due_in(self) -> float:

@@ -9,7 +9,7 @@ from random import Random
 
 from ...conf import PgJobsSettings
 from ...definitions.attempts.timeouts import monotonic
-from ...definitions.pools import ASYNC, PROCESSES, THREADS
+from ...definitions.pools import ASYNC, COMMANDS, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted
 from ...store.execute import WorkerId
@@ -56,13 +56,16 @@ class PoolDependencies:
 
 
 def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup:
-    """Build a pool for each of ``loads``, by pool name. The async and spare ones are optional."""
+    """Build a pool for each of ``loads``, by name. Only threads and processes are required."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
     stuck = StuckHandlers(unkillable, needs.on_stuck_threads, needs.on_stuck_loop)
     pools: dict[str, Pool] = {}
     for name in loads.keys() & {THREADS, SPARE}:
         pools[name] = unkillable[name] = thread_pool(loads[name], needs, watch, stuck.abandon)
+    # Pools stop in this order, and commands must not keep running while idle processes exit.
+    if COMMANDS in loads:
+        pools[COMMANDS] = _processes(loads[COMMANDS], needs, watch)
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
     if ASYNC in loads:
         pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)

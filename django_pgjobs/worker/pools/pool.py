@@ -12,7 +12,7 @@ from typing import Final, Protocol
 from ...definitions.attempts.context import StopReason
 from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
-from ...definitions.pools import ASYNC, PROCESSES, THREADS
+from ...definitions.pools import CHILD_POOLS, COMMANDS, PROCESSES, THREADS, choose_pool
 from ...definitions.registry import Registry
 from ...states import SUSPECT_AFTER
 from ..attempts import Attempt
@@ -140,7 +140,7 @@ class PoolGroup:
             run_aside(self._force_stop, attempt)
         elif all(one.context._stop_reason for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.together[0])
-            if attempt.is_lost and attempt.pool != PROCESSES:
+            if attempt.is_lost and attempt.pool not in CHILD_POOLS:
                 self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
 
     def _stop_lost(self, attempt: Attempt) -> None:
@@ -181,9 +181,12 @@ class PoolGroup:
         return iter(self._pools.values())
 
 
-def pools_wanted(registry: Registry, default: str) -> set[str]:
-    """Return the pools that the registered jobs need, plus threads for unknown jobs."""
-    return {THREADS} | {_suits(definition, default) for definition in registry}
+def pools_wanted(registry: Registry, default: str, pools: Collection[str] = ()) -> set[str]:
+    """Return the pools that the registered jobs need, plus threads for unknown jobs.
+
+    Scheduled commands need the process pool, unless their own is among the worker's ``pools``.
+    """
+    return {THREADS} | {_suits(definition, default, pools) for definition in registry}
 
 
 class Routing:
@@ -217,22 +220,21 @@ class Routing:
             yield definition.queue or default_queue, self._choose(definition)
 
     def occasional_pools(self) -> set[str]:
-        """Return the process pool if only scheduled commands use it."""
-        users = [one for one in self._registry if self._choose(one) == PROCESSES]
-        return {PROCESSES} if users and all(one.needs_fresh_process for one in users) else set()
+        """Return the pools of child processes that only scheduled commands use."""
+        of_commands = {self._choose(job) for job in self._registry if job.needs_fresh_process}
+        of_others = {self._choose(job) for job in self._registry if not job.needs_fresh_process}
+        return (of_commands - of_others) & CHILD_POOLS
 
     def _choose(self, definition: JobDefinition) -> str:
-        wanted = _suits(definition, self._default)
+        wanted = _suits(definition, self._default, self._pools)
         return wanted if wanted in self._pools else THREADS
 
 
-def _suits(definition: JobDefinition, default: str) -> str:
-    if definition.needs_fresh_process or _is_hindered_by_patches(definition):
-        return PROCESSES
-    if definition.chunk is not None and default == PROCESSES:
-        # A child process takes one job at a time, so it can't fill a chunk.
-        default = THREADS
-    return definition.pool or (ASYNC if definition.is_async else default)
+def _suits(definition: JobDefinition, default: str, pools: Collection[str]) -> str:
+    pool = choose_pool(definition, default)
+    if pool == COMMANDS:
+        return COMMANDS if COMMANDS in pools else PROCESSES
+    return PROCESSES if _is_hindered_by_patches(definition) else pool
 
 
 def _is_hindered_by_patches(definition: JobDefinition) -> bool:

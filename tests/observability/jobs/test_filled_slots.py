@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from django_pgjobs.commands import schedule_command
 from django_pgjobs.models import JobWorker
 from django_pgjobs.observability.jobs.obstacles import explain_free_slots, take_snapshot
 from tests import factories
@@ -57,3 +58,14 @@ def test_a_late_queue_may_just_need_a_longer_target(connection, waiting):
     (late,) = [one for one in problems_of(connection) if one.kind == "late_queue"]
 
     assert "target" in late.detail
+
+
+@pytest.mark.usefixtures("waiting", "declare")
+@pytest.mark.parametrize("is_isolated", [True, False])
+def test_the_setting_that_limits_commands_is_named(settings, is_isolated):
+    settings.PGJOBS = {"ISOLATE_COMMANDS": is_isolated}
+    command = schedule_command("check", cron="@daily")
+
+    text = " ".join(reasons(factories.pending_job(job_name=command.name)))
+
+    assert ("PROCESS_CONCURRENCY" in text) is is_isolated

@@ -26,7 +26,7 @@ from ....definitions.attempts.errors import message_of
 from ....definitions.attempts.results import has_exact_outcomes
 from ....definitions.attempts.sealing import RESULT
 from ....definitions.attempts.typed_results import encode_returned
-from ....definitions.pools import PROCESSES
+from ....definitions.pools import CHILD_POOLS
 from ....outcomes import Retry
 from ....states import FAILURES, Outcome
 from ....store.finish import AttemptOutcome, Ending, Success
@@ -148,7 +148,7 @@ def _with_start(attempt: Attempt, ending: Ending) -> Ending:
     if ending.has_started is False or not attempt.has_begun:
         return replace(ending, has_started=False)
     # Only the job's row tells how far a child process got.
-    is_unknown = attempt.runs_once and attempt.pool == PROCESSES
+    is_unknown = attempt.runs_once and attempt.pool in CHILD_POOLS
     return replace(ending, has_started=None) if is_unknown else ending
 
 

@@ -96,7 +96,9 @@ def test_an_isolated_worker_records_a_failure_but_no_cancellation(error, outcome
     assert attempt.outcome.outcome == outcome
 
 
-@pytest.mark.parametrize(("pool", "has_started"), [("threads", True), ("processes", None)])
+@pytest.mark.parametrize(
+    ("pool", "has_started"), [("threads", True), ("processes", None), ("commands", None)]
+)
 def test_the_row_decides_whether_a_child_process_has_started_a_run_once_job(pool, has_started):
     attempt = started(pool=pool, max_attempts=1)
 
