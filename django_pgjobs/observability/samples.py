@@ -39,7 +39,7 @@ from ..store.monitoring.statistics import (
 )
 from .database.server_checks import STALE_AFTER
 from .durations import age_of
-from .scaling import wanted_slots
+from .scaling import read_slots_by_pool, wanted_slots
 from .status.health import Health, read_health
 from .status.problems import COUNT_AT_MOST, Problem
 
@@ -110,10 +110,13 @@ METRICS: Final[dict[str, Metric]] = {
         "Workers that serve the queue and are not draining.", ("queue",)
     ),
     "pgjobs_queue_slots": Metric(
-        "Total slots of the queue's workers, shared with their other queues.", ("queue",)
+        "Taken slots of the queue's workers, plus the free ones of its fullest pool.", ("queue",)
     ),
     "pgjobs_queue_wanted_slots": Metric(
         "Worker slots that the queue needs, for an autoscaler.", ("queue",)
+    ),
+    "pgjobs_pool_wanted_slots": Metric(
+        "Worker slots that the queue needs in each pool, for an autoscaler.", ("queue", "pool")
     ),
     "pgjobs_queue_paused": Metric("Whether the queue is paused.", ("queue",)),
     "pgjobs_tenant_pending_jobs": Metric("Jobs ready to be claimed, up to 2,000.", ("tenant",)),
@@ -202,11 +205,14 @@ def read_samples_from(
 ) -> list[Sample]:
     """Return the metrics of one database, using an existing connection."""
     health, statistics = read_health(connection, settings), read_statistics(connection)
-    wanted = wanted_slots(health.queues, read_history(connection), statistics)
+    histories = read_history(connection)
+    wanted = wanted_slots(health.queues, histories, statistics)
+    by_pool = read_slots_by_pool(connection, health.queues, histories, statistics)
     return [
         (UP, (), 1),
         *_samples_of_health(health),
         *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in wanted.items()),
+        *(("pgjobs_pool_wanted_slots", labels, slots) for labels, slots in by_pool.items()),
         *_samples_of_waiting(
             count_unfinished(connection, waiting=COUNT_AT_MOST, blocked=COUNT_AT_MOST)
         ),

@@ -7,15 +7,20 @@ drains, the jobs left and the time left shrink together, so the answer stays sta
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 from math import ceil
 from typing import Final
 
 from ..administration.all_shards import on_all_shards
 from ..conf import get_connection, get_settings
+from ..definitions.pools import COMMANDS, POOLS, THREADS, choose_pool
+from ..definitions.registry import registry
+from ..exceptions import OperationError
 from ..states import Outcome
-from ..store.monitoring.queues import QueueState
+from ..store.execute import Executor
+from ..store.monitoring.queues import Demand, QueueState, read_demand
 from ..store.monitoring.statistics import QueueHistory, Statistic, read_history, read_statistics
 from .status.health import read_queue_states
 from .status.problems import COUNT_AT_MOST
@@ -32,24 +37,34 @@ _LEAST: Final = 0.1
 #: The assumed run time, in seconds, in a queue that has no finished attempts yet.
 _UNKNOWN: Final = 1.0
 
+_POOLS: Final = (*POOLS, COMMANDS)
+
 
 @on_all_shards
-def read_wanted_slots(*queues: str) -> int:
+def read_wanted_slots(*queues: str, pools: str | Collection[str] = ()) -> int:
     """Return how many worker slots the given queues need, for an autoscaler.
 
     Args:
         queues: the queues that the scaled workers serve. Defaults to all queues.
+        pools: count only the jobs for these pools: ``"threads"``, ``"async"``, ``"processes"``,
+            or ``"commands"`` for scheduled commands in fresh processes. Defaults to all jobs.
 
     Raises:
         DatabaseError: the database does not respond.
+        OperationError: a pool is unknown.
     """
+    chosen = {pools} if isinstance(pools, str) else set(pools)
+    if not chosen.issubset(_POOLS):
+        raise OperationError(f"pools must be among {', '.join(_POOLS)}, not {pools!r}.")
     connection = get_connection()
-    wanted = wanted_slots(
-        read_queue_states(connection, unresponsive_after=get_settings().unresponsive_after),
-        read_history(connection),
-        read_statistics(connection),
-    )
-    return sum(slots for queue, slots in wanted.items() if not queues or queue in queues)
+    states = read_queue_states(connection, unresponsive_after=get_settings().unresponsive_after)
+    states = [state for state in states if not queues or state.queue_name in queues]
+    histories = read_history(connection)
+    statistics = read_statistics(connection)
+    if not chosen:
+        return sum(wanted_slots(states, histories, statistics).values())
+    wanted = read_slots_by_pool(connection, states, histories, statistics)
+    return sum(slots for (_, pool), slots in wanted.items() if pool in chosen)
 
 
 def wanted_slots(
@@ -58,25 +73,70 @@ def wanted_slots(
     statistics: Iterable[Statistic],
 ) -> dict[str, int]:
     """Return how many worker slots each queue needs, by queue name."""
-    arrivals = {one.queue_name: one.arrived_per_minute or 0.0 for one in histories}
+    arrivals = _arrivals_per_second(histories)
     seconds = _mean_run_times(statistics)
     return {
         queue.queue_name: _slots_of(
             queue,
-            per_second=arrivals.get(queue.queue_name, 0.0) / 60,
+            per_second=arrivals.get(queue.queue_name, 0.0),
             seconds=seconds.get(queue.queue_name, _UNKNOWN),
+            is_counted=queue.pending < COUNT_AT_MOST,
         )
         for queue in queues
     }
 
 
-def _slots_of(queue: QueueState, *, per_second: float, seconds: float) -> int:
+def read_slots_by_pool(
+    connection: Executor,
+    queues: Sequence[QueueState],
+    histories: Sequence[QueueHistory],
+    statistics: Sequence[Statistic],
+) -> dict[tuple[str, str], int]:
+    """Return how many worker slots are needed, by queue name and pool.
+
+    Arrivals are only recorded by queue, so each pool gets its share of the past attempts.
+    """
+    pool_of = {name: choose_pool(job) for job in registry for name in job.names}
+    backlogged = [queue.queue_name for queue in queues if queue.pending]
+    demand = defaultdict[tuple[str, str], list[Demand]](list)
+    for jobs in read_demand(connection, backlogged, most=COUNT_AT_MOST):
+        demand[jobs.queue_name, pool_of.get(jobs.job_name, THREADS)].append(jobs)
+    arrivals = _arrivals_per_second(histories)
+    all_attempts = _count_attempts(statistics)
+    wanted = {}
+    for pool in sorted({THREADS, *pool_of.values()}):
+        own = [row for row in statistics if pool_of.get(row.job_name, THREADS) == pool]
+        attempts = _count_attempts(own)
+        seconds = _mean_run_times(own)
+        for queue in queues:
+            name = queue.queue_name
+            share = attempts[name] / max(1, all_attempts[name])
+            wanted[name, pool] = _slots_of(
+                _part_of(queue, demand[name, pool]),
+                per_second=share * arrivals.get(name, 0.0),
+                seconds=seconds.get(name, _UNKNOWN),
+                is_counted=queue.pending < COUNT_AT_MOST,
+            )
+    return wanted
+
+
+def _part_of(queue: QueueState, demand: Sequence[Demand]) -> QueueState:
+    """Return the state that a queue would have with only these jobs."""
+    ages = [jobs.oldest_pending_age for jobs in demand if jobs.oldest_pending_age]
+    return replace(
+        queue,
+        pending=sum(jobs.pending for jobs in demand),
+        running=sum(jobs.running for jobs in demand),
+        oldest_pending_age=max(ages, default=None),
+    )
+
+
+def _slots_of(queue: QueueState, *, per_second: float, seconds: float, is_counted: bool) -> int:
     if queue.is_paused:
         return queue.running
     target = queue.target.total_seconds()
     age = queue.oldest_pending_age.total_seconds() if queue.oldest_pending_age else 0.0
     # If the count hit its bound, the real backlog could be any size.
-    is_counted = queue.pending < COUNT_AT_MOST
     time_left = max(is_counted * (_PLANNED * target - age), _LEAST * target)
     steady = per_second * seconds * _HEADROOM
     backlog = queue.pending * seconds / time_left
@@ -84,12 +144,23 @@ def _slots_of(queue: QueueState, *, per_second: float, seconds: float) -> int:
     return max(ceil(steady + backlog), queue.running)
 
 
+def _arrivals_per_second(histories: Iterable[QueueHistory]) -> dict[str, float]:
+    return {history.queue_name: (history.arrived_per_minute or 0.0) / 60 for history in histories}
+
+
+def _count_attempts(statistics: Iterable[Statistic]) -> Counter[str]:
+    counts: Counter[str] = Counter()
+    for row in statistics:
+        if row.kind in Outcome:
+            counts[row.queue_name] += row.count
+    return counts
+
+
 def _mean_run_times(statistics: Iterable[Statistic]) -> dict[str, float]:
     """Return the mean run time of an attempt in each queue, in seconds."""
-    counts: Counter[str] = Counter()
+    attempts = [row for row in statistics if row.kind in Outcome]
+    counts = _count_attempts(attempts)
     microseconds: Counter[str] = Counter()
-    for one in statistics:
-        if one.kind in Outcome:
-            counts[one.queue_name] += one.count
-            microseconds[one.queue_name] += one.microseconds
+    for row in attempts:
+        microseconds[row.queue_name] += row.microseconds
     return {queue: microseconds[queue] / count / 1_000_000 for queue, count in counts.items()}

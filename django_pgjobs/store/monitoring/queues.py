@@ -23,7 +23,8 @@ class QueueState:
         tenants: the tenants that have pending jobs, without 0.
         workers: workers that serve the queue and are not draining.
         draining: draining workers, which claim nothing and so have no free slots.
-        slots: the total slots of its workers, shared with any other queues that they serve.
+        slots: the taken slots of its workers, plus the free ones that any of its jobs could use.
+            They are shared with any other queues that those workers serve.
         target: how long a job may stay pending before it counts as late.
         paused_for: the time since the queue was paused.
         oldest_ungated_age: the same age among the jobs that have not waited for a limit or group.
@@ -131,3 +132,20 @@ def read_pending(connection: Executor, queue: str, *, most: int) -> list[Pending
     return fetch_rows(
         connection, "observe/read_pending", {"queue": queue, "most": most}, PendingJobs
     )
+
+
+@dataclass(frozen=True, slots=True)
+class Demand:
+    """The jobs of one name in a queue that have a slot, or are waiting for one."""
+
+    queue_name: str
+    job_name: str
+    pending: int
+    running: int
+    oldest_pending_age: timedelta | None
+
+
+def read_demand(connection: Executor, queues: Collection[str], *, most: int) -> list[Demand]:
+    """Count all running jobs, and up to ``most`` pending jobs in each of the queues."""
+    params = {"queues": list(queues), "most": most}
+    return fetch_rows(connection, "observe/read_demand", params, Demand)

@@ -294,3 +294,53 @@ FROM counted
 GROUP BY counted.job_name
 ORDER BY sum(counted.jobs) DESC,
     counted.job_name
+
+
+-- observe/read_demand: count the pending and running jobs of each queue by name.
+--
+-- queues  text[]  the queues whose pending jobs to read
+-- most    int     maximum number of pending jobs to read per queue, in tenant order
+--
+-- Returns one row per queue and job name; see Demand for the columns.
+-- Index   jobs_active_claim, jobs_active_running
+WITH epochs AS MATERIALIZED (
+    @claimable_epochs()
+),
+jobs AS (
+    SELECT asked.queue_name,
+        pending.job_name,
+        pending.scheduled_at,
+        true AS is_pending
+    FROM unnest(%(queues)s::text[]) AS asked (queue_name)
+    CROSS JOIN LATERAL (
+        SELECT found.job_name,
+            found.scheduled_at
+        FROM epochs
+        CROSS JOIN LATERAL (
+            SELECT jobs_active.job_name,
+                jobs_active.scheduled_at
+            FROM jobs_active
+            WHERE jobs_active.epoch = epochs.epoch
+                AND jobs_active.queue_name = asked.queue_name
+                AND jobs_active.status = 'pending'
+            ORDER BY jobs_active.tenant_id
+            LIMIT %(most)s::integer
+        ) AS found
+        LIMIT %(most)s::integer
+    ) AS pending
+    UNION ALL
+    SELECT jobs_active.queue_name,
+        jobs_active.job_name,
+        jobs_active.scheduled_at,
+        false
+    FROM jobs_active
+    WHERE @is_running(jobs_active)
+)
+SELECT jobs.queue_name,
+    jobs.job_name,
+    count(*) FILTER (WHERE jobs.is_pending) AS pending,
+    count(*) FILTER (WHERE NOT jobs.is_pending) AS running,
+    clock_timestamp() - min(jobs.scheduled_at) FILTER (WHERE jobs.is_pending) AS oldest_pending_age
+FROM jobs
+GROUP BY jobs.queue_name,
+    jobs.job_name
