@@ -99,6 +99,7 @@ def check_values(values: PgJobsSettings) -> None:
     _check_list("expected_cancellations", values.expected_cancellations, of="job names")
     _check_list("expected_waits", values.expected_waits, of="job names")
     _check_list("alert_emails", values.alert_emails, of="email addresses")
+    _check_list("email_required_attributes", values.email_required_attributes, of="patterns")
     _check_sensitive(values)
     if not isinstance(values.email_options, Mapping | None):
         raise _invalid("EMAIL_OPTIONS", "a dict of job options", values.email_options)

@@ -251,6 +251,14 @@ class PgJobsSettings:
     email_queue: str | None = None
     #: Job options and limits for all email, such as ``{"expires": "1 day"}``.
     email_options: Mapping[str, Any] | None = None
+    #: Whether a worker may send several messages on one SMTP connection.
+    email_reuse_connections: bool = True
+    #: Patterns for the attributes of a message that decide its recipients or encryption. If the
+    #: backend looks for one that couldn't be stored, the job is dead. Others only log a warning.
+    email_required_attributes: tuple[str, ...] = (
+        *("*recipient*", "*audience*", "*crypt*", "*cert*", "*key", "*keys", "*keyring*"),
+        *("*pgp*", "*gpg*", "*smime*", "*signer*", "*signing*"),
+    )
     #: Whether a call that sends more than ten messages, as ``send_mass_mail()`` may, is bulk mail.
     detect_bulk_email: bool = False
     #: Addresses that get an email when a problem begins and when it ends.

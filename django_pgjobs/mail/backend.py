@@ -5,13 +5,13 @@ from __future__ import annotations
 import email.policy
 import inspect
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from contextvars import copy_context
 from copy import copy
 from traceback import walk_stack
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from django.conf import settings
 from django.core import mail
@@ -26,14 +26,17 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
+from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
-from .options import options_of
-from .serialization import StoredMessage, check_size, serialize
+from .options import may_need_priority, options_of
+from .serialization import OF_SENDGRID, StoredMessage, check_size, serialize
 
 logger = logging.getLogger("django_pgjobs")
 
 #: A call with more messages than this sends bulk mail.
 _FEW: Final = 10
+
+_T = TypeVar("_T")
 
 
 class EmailBackend(BaseEmailBackend):
@@ -84,15 +87,12 @@ class EmailBackend(BaseEmailBackend):
 
     def _enqueue(self, messages: list[EmailMessage], backend: Any) -> int:
         try:
-            jobs = [self._prepare(one, backend, len(messages)) for one in messages]
-            try:
-                self._insert(jobs)
-            except SynchronousOnlyOperation:
-                # Django's own backends work in an event loop, where there is no transaction.
-                with ThreadPoolExecutor(1) as thread:
-                    inserted = thread.submit(copy_context().run, self._insert, jobs)
-                    thread.submit(connections.close_all)
-                inserted.result()
+            outranks_bulk = may_need_priority() and self._query(_may_follow_bulk_mail)
+            jobs = [
+                self._prepare(message, backend, len(messages), outranks_bulk=outranks_bulk)
+                for message in messages
+            ]
+            self._query(lambda: enqueue_many(jobs))
         except (DatabaseError, EnqueueError):
             if not self.fail_silently:
                 raise
@@ -100,16 +100,32 @@ class EmailBackend(BaseEmailBackend):
             return 0
         return len(jobs)
 
-    def _insert(self, jobs: list[PreparedJob]) -> None:
-        # A silenced error must leave the caller's transaction usable.
-        with transaction.atomic(get_settings().database) if self.fail_silently else nullcontext():
-            enqueue_many(jobs)
+    def _query(self, function: Callable[[], _T]) -> _T:
+        """Call a function that uses the database, also from an event loop."""
 
-    def _prepare(self, message: EmailMessage, backend: Any, count: int) -> PreparedJob:
-        is_bulk, options = options_of(message, is_one_of_many=count > _FEW)
-        # django-sendgrid-v5 reads these objects.
+        def call() -> _T:
+            # A silenced error must leave the caller's transaction usable.
+            database = get_settings().database
+            with transaction.atomic(database) if self.fail_silently else nullcontext():
+                return function()
+
+        try:
+            return call()
+        except SynchronousOnlyOperation:
+            # Django's own backends work in an event loop, where there is no transaction.
+            with ThreadPoolExecutor(1) as thread:
+                called = thread.submit(copy_context().run, call)
+                thread.submit(connections.close_all)
+            return called.result()
+
+    def _prepare(
+        self, message: EmailMessage, backend: Any, count: int, *, outranks_bulk: bool
+    ) -> PreparedJob:
+        is_bulk, options = options_of(
+            message, is_one_of_many=count > _FEW, outranks_bulk=outranks_bulk
+        )
         is_sendgrid = any(one.__name__ == "SendgridBackend" for one in type(backend).__mro__)
-        needed = ("personalizations", "mail_settings", "tracking_settings") if is_sendgrid else ()
+        needed = OF_SENDGRID if is_sendgrid else ()
         try:
             check_size(message, get_settings().max_stored_payload_bytes)
             mime = _render(message, backend)
@@ -130,6 +146,12 @@ class EmailBackend(BaseEmailBackend):
                 size=error.size,
                 limit=error.limit,
             ) from None
+
+
+def _may_follow_bulk_mail() -> bool:
+    conf = get_settings()
+    # A message's shard isn't known yet, and asking all of them would fail while any is down.
+    return bool(conf.shards) or has_bulk_mail(conf.database)
 
 
 def _render(message: Any, backend: Any) -> Any:

@@ -21,6 +21,8 @@ from django.views.decorators.debug import sensitive_variables
 from .. import Backoff, Cancel, JobContext, Retry, job
 from ..conf import get_settings
 from ..models import ActiveJob, JobAttempt
+from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
+from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
 from .serialization import StoredMessage
 from .smtp import Session
@@ -80,7 +82,7 @@ _email_job: Final = partial(
 )
 
 
-@_email_job(name="django_pgjobs.mail.send_email", limits=read_limits("limits"))
+@_email_job(name=EMAIL_JOB, limits=read_limits("limits"))
 @sensitive_variables()
 def send_email(
     context: JobContext,
@@ -95,7 +97,10 @@ def send_email(
     if not (is_sent := (reached := context.cursor) == _DELIVERED):
         if content is None:
             raise Cancel("This email was already delivered or skipped, and its content deleted.")
-        (session := Session(create_backend(mailer), reached or [])).reuse()
+        is_bulk = context.name == BULK_EMAIL_JOB
+        session = Session(create_backend(mailer), reached or [], is_bulk=is_bulk)
+        if session.is_shareable:
+            _share_connection(context, session, len(recipients))
         is_sent = _deliver(context, content, session)
     row = ActiveJob.objects.using(context.database).filter(id=context.id, claims=context.claims)
     row.update(payload=Func("payload", template="%(expressions)s - 'content'"))
@@ -105,8 +110,18 @@ def send_email(
 
 #: With its own name, bulk mail takes turns with other mail and jobs. Neither waits for the other.
 send_bulk_email: Final = _email_job(
-    name="django_pgjobs.mail.send_bulk_email", limits=read_limits("limits", "bulk_limits")
+    name=BULK_EMAIL_JOB, limits=read_limits("limits", "bulk_limits")
 )(send_email.definition.function)
+
+
+def _share_connection(context: JobContext, session: Session, recipients: int) -> None:
+    # Both kinds of mail use the same connections, so the limits of both count.
+    limit_names = [limit.name for limit in read_limits("limits", "bulk_limits")]
+    is_shared = shares_concurrency(context, limit_names)
+    has_more = is_shared and has_bulk_mail(context.database, besides=context.id)
+    session.reuse(recipients)
+    if is_shared:
+        session.share_permit(has_bulk_mail=has_more)
 
 
 def _deliver(context: JobContext, content: str, session: Session) -> bool:
@@ -118,6 +133,7 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
         _open(session, message)
         try:
             count = backend.send_messages([message])
+            message.check_count(count)
         except Exception as caught:
             error = caught
     finally:
@@ -134,7 +150,8 @@ def _deliver(context: JobContext, content: str, session: Session) -> bool:
     if error and is_sent:
         logger.error("An email was sent, but then its backend raised an error.", exc_info=error)
     elif is_stale and session.is_reused and not session.is_unanswered:
-        return _deliver(context, content, Session(backend, session.reached))
+        session.restart()
+        return _deliver(context, content, session)
     elif error:
         _fail(context, error, may_be_sent=session.is_unanswered or _is_unanswered(message, error))
     # Anymail returns 0 after AnymailCancelSend, and a blacklist leaves no recipient.
@@ -159,7 +176,7 @@ def _read_statuses(message: Any, backend: Any) -> tuple[list[str], dict[str, str
     """Return the recipients that an API has accepted, and the statuses of those it refused."""
     # django-ses adds this entry once SES has the message.
     if "message_id" in message.changed_headers():
-        return message.recipients(), {}
+        return message.addresses(), {}
     is_lenient = getattr(backend, "ignore_recipient_status", False)
     bad = {"failed"} if is_lenient else {"failed", "invalid", "rejected"}
     statuses = getattr(getattr(message, "anymail_status", None), "recipients", {})
@@ -199,5 +216,5 @@ def _is_permanent(error: Exception) -> bool:
         return response["Error"].get("Code") in {"MessageRejected", "BadRequestException"}
     return getattr(error, "status_code", None) in _PERMANENT_HTTP or type(error).__name__ in {
         *("AnymailInvalidAddress", "AnymailRecipientsRefused", "AnymailSerializationError"),
-        *("AnymailUnsupportedFeature", "InvalidPayload"),
+        *("AnymailUnsupportedFeature", "InvalidPayload", "DroppedAttribute"),
     }

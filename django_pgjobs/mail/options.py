@@ -30,15 +30,23 @@ def email_options(**options: Any) -> Iterator[None]:
         _of_block.reset(token)
 
 
-def options_of(message: Any, *, is_one_of_many: bool) -> tuple[bool, dict[str, Any]]:
+def may_need_priority() -> bool:
+    """Return whether mail has limits, and only a priority gets it past pending bulk mail."""
+    conf = get_settings()
+    return bool((conf.email_options or {}).get("limits")) and not conf.fair_names
+
+
+def options_of(
+    message: Any, *, is_one_of_many: bool, outranks_bulk: bool = False
+) -> tuple[bool, dict[str, Any]]:
     """Return whether a message is bulk mail, and the arguments for its job's ``using``."""
     conf = get_settings()
     own = _merge(_of_block.get({}), getattr(message, "pgjobs_options", {}))
     is_bulk = own.pop("bulk", is_one_of_many and conf.detect_bulk_email)
     site = {"queue": conf.email_queue, **(conf.email_options or {})}
     site.pop("bulk_limits", None)
-    if site.pop("limits", None) and not is_bulk:
-        # Job names take turns for a worker, but at a limit only a priority gets ahead.
+    site.pop("limits", None)
+    if outranks_bulk and not is_bulk:
         site["priority"] = (site.get("priority") or 0) + 1
     return is_bulk, _merge(site, own)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import email.message
 import email.policy
 import json
+import logging
 import zlib
 from base64 import b64decode, b64encode, encodebytes
 from collections.abc import Mapping
@@ -19,6 +20,7 @@ from decimal import Decimal
 from email.header import Header
 from email.headerregistry import Address
 from email.mime.base import MIMEBase
+from fnmatch import fnmatchcase
 from inspect import getattr_static
 from typing import Any, Final
 from uuid import UUID
@@ -34,7 +36,11 @@ from django.utils import timezone
 from django.utils.encoding import force_bytes
 from django.utils.functional import Promise
 
+from ..conf import get_settings
 from ..exceptions import InvalidPayload, PayloadTooLarge
+from .rendering import copy_headers, differs_only_in_headers
+
+logger = logging.getLogger("django_pgjobs")
 
 #: The attributes that Django renders.
 _RENDERED: Final = (
@@ -52,6 +58,8 @@ _OF_ANYMAIL: Final = (
     *("envelope_sender", "esp_extra", "metadata", "send_at", "tags", "template_id", "merge_data"),
     *("track_clicks", "track_opens", "merge_global_data", "merge_headers", "merge_metadata"),
 )
+#: django-sendgrid-v5 reads these objects.
+OF_SENDGRID: Final = ("personalizations", "mail_settings", "tracking_settings")
 _NOT_STORED: Final = ("connection", "anymail_status", "pgjobs_options")
 _PARSERS: Final[dict[str, Any]] = {
     "datetime": datetime.fromisoformat,
@@ -63,6 +71,10 @@ _PARSERS: Final[dict[str, Any]] = {
 
 #: Shorter text isn't worth a search in the MIME data.
 _LONG_TEXT: Final = 10_000
+
+
+class DroppedAttribute(AttributeError):
+    """A backend read an attribute that couldn't be stored. No retry will have it either."""
 
 
 class _LegacyMIME(MIMEBase):
@@ -93,13 +105,36 @@ class StoredMessage(EmailMultiAlternatives):
         self._dropped, self._is_custom = stored.get("dropped", ()), stored.get("is_custom")
         vars(self).update(fields)
         self._original = {name: copy(fields[name]) for name in _RENDERED}
+        # For each dropped attribute that the backend has looked for, the recipients at that time.
+        self._missed: dict[str, set[str]] = {}
 
     def __getattr__(self, name: str) -> Any:
-        # An AttributeError would let the backend use a default, and send a different message.
+        if name not in vars(self).get("_dropped", ()):
+            raise AttributeError(f"The queued email has no attribute {name!r}.")
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
-        if name in vars(self).get("_dropped", ()) and not is_answered:
-            raise InvalidPayload(f"The backend needs the email's {name}, which isn't plain data.")
-        raise AttributeError(f"The queued email has no attribute {name!r}.")
+        if not is_answered and name not in self._missed:
+            # An AttributeError would let the backend use a default, and send a different message.
+            if _is_required(name):
+                raise InvalidPayload(
+                    f"The backend needs the email's {name}, which isn't plain data. Use plain "
+                    "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
+                )
+            self._missed[name] = set(self.addresses())
+            logger.warning(
+                "The email backend looked for the attribute %r, which wasn't queued because it "
+                "isn't plain data. If mail must not go out without it, add it to "
+                "PGJOBS['EMAIL_REQUIRED_ATTRIBUTES'].",
+                name,
+            )
+        raise DroppedAttribute(f"The email's {name!r} wasn't queued, because it isn't plain data.")
+
+    def check_count(self, sent: int | None) -> None:
+        """Raise InvalidPayload if a dropped attribute may be why the backend sent nothing."""
+        if sent == 0 and self._missed:
+            raise InvalidPayload(
+                f"The backend skipped the email after it looked for {sorted(self._missed)}, "
+                "which couldn't be queued. Use plain data."
+            )
 
     def changed_headers(self) -> list[str]:
         """Return the names of the headers that the backend has changed."""
@@ -111,7 +146,18 @@ class StoredMessage(EmailMultiAlternatives):
         return any(getattr(self, name) != self._original[name] for name in names)
 
     def recipients(self) -> list[str]:
-        """Return the addresses to deliver to."""
+        """Return the addresses to deliver to, unless a dropped attribute may have cost one."""
+        addresses = self.addresses()
+        for name, earlier in self._missed.items():
+            if not earlier.issubset(addresses):
+                raise InvalidPayload(
+                    f"The backend removed a recipient after it looked for the email's {name}, "
+                    "which couldn't be queued. Use plain data."
+                )
+        return addresses
+
+    def addresses(self) -> list[str]:
+        """Return the recipients as the backend has left them."""
         is_redirected = self._has_changed("to", "cc", "bcc")
         return super().recipients() if is_redirected else list(self._recipients)
 
@@ -124,9 +170,10 @@ class StoredMessage(EmailMultiAlternatives):
         is_rewritten = self._has_changed(*{*_RENDERED} - {*_HEADERS, "bcc", "extra_headers"})
         # A subclass may have hidden the subject.
         shown = _parse(self._mime, is_legacy=False).get("Subject", "").split()
-        is_rewritten |= (
+        reveals_subject = (
             self._has_changed("subject") and shown != str(self._original["subject"]).split()
         )
+        is_rewritten |= reveals_subject
         # Rendering again would lose what a subclass's message() did, such as encryption.
         if self._is_custom is not False and not is_rewritten:
             for name in self.changed_headers():
@@ -135,10 +182,26 @@ class StoredMessage(EmailMultiAlternatives):
                     stored[name] = changed[name]
             return stored
         if self._is_custom:
-            raise InvalidPayload("The backend changed content that a subclass had rendered.")
-        if stored["Message-ID"]:
+            if reveals_subject or not self._has_plain_content(**options):
+                raise InvalidPayload("The backend changed content that a subclass had rendered.")
+            copy_headers(stored, changed, besides=self.changed_headers())
+        elif stored["Message-ID"]:
             changed.replace_header("Message-ID", stored["Message-ID"].strip())
         return changed
+
+    def _has_plain_content(self, **options: Any) -> bool:
+        """Return whether the sender's subclass left the content as Django renders it."""
+        original = EmailMultiAlternatives()
+        vars(original).update(vars(self) | self._original)
+        plain = original.message(**options).as_bytes()
+        return differs_only_in_headers(
+            _parse(self._mime, is_legacy=False), _parse(plain, is_legacy=False)
+        )
+
+
+def _is_required(name: str) -> bool:
+    patterns = (*OF_SENDGRID, *get_settings().email_required_attributes)
+    return any(fnmatchcase(name.lower(), pattern.lower()) for pattern in patterns)
 
 
 def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:

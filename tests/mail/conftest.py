@@ -55,6 +55,7 @@ class Server:
         if self.most and session.count > self.most:
             return "554 Too many messages on this connection"
         envelope.mail_from = address
+        envelope.position = session.count
         return "250 OK"
 
     async def handle_RCPT(self, server, session, envelope, address, options):
@@ -75,7 +76,9 @@ class Server:
 
 
 @pytest.fixture
-def server():
+def server(monkeypatch):
+    # On a slow machine, an idle connection would close between two steps of a test.
+    monkeypatch.setattr(sessions, "_IDLE_TIMEOUT", 600)
     server = Server()
     server.start()
     yield server

@@ -73,14 +73,14 @@ def test_a_call_with_many_messages_is_bulk_at_the_same_priority(settings, detect
     assert set(stored("job_name", "priority")) == {(f"django_pgjobs.mail.{name}", 0)}
 
 
-def test_many_messages_can_be_urgent_and_outrank_the_sites_priority(settings):
+def test_many_messages_can_be_urgent_at_the_sites_priority(settings):
     limits = {name: [{"name": name, "per_second": 1}] for name in ("limits", "bulk_limits")}
     settings.PGJOBS = {"DETECT_BULK_EMAIL": True, "EMAIL_OPTIONS": {"priority": 5, **limits}}
 
     with email_options(bulk=False):
         send_newsletter(11)
 
-    assert set(stored("job_name", "priority")) == {("django_pgjobs.mail.send_email", 6)}
+    assert set(stored("job_name", "priority")) == {("django_pgjobs.mail.send_email", 5)}
     assert [limit.name for limit in read_limits(*limits)] == ["limits", "bulk_limits"]
 
 
@@ -103,7 +103,8 @@ def test_an_inner_delay_replaces_an_outer_time():
 
 
 def test_a_loop_can_be_bulk_and_yields_at_a_limit(settings):
-    settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": [{"name": "smtp", "per_second": 1}]}}
+    limits = [{"name": "smtp", "per_second": 1}]
+    settings.PGJOBS = {"EMAIL_OPTIONS": {"limits": limits}, "FAIR_NAMES": False}
     with email_options(bulk=True):
         send()
         send()

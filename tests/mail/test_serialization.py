@@ -153,7 +153,8 @@ def test_circular_data_is_dropped_unless_a_provider_needs_it():
     assert raised.value.argument == "metadata"
 
 
-def test_a_dropped_attribute_is_an_error_until_the_provider_has_answered():
+def test_a_required_attribute_is_an_error_until_the_provider_has_answered(settings):
+    settings.PGJOBS = {"EMAIL_REQUIRED_ATTRIBUTES": ["user", "request"]}
     stored = store(user=object(), request=object())
 
     stored.anymail_status = SimpleNamespace(status=None)

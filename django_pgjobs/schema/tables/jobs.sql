@@ -161,6 +161,10 @@ CREATE INDEX jobs_active_held_by ON jobs_active (held_by, (max_attempts = 1), cl
 CREATE INDEX jobs_active_lines ON jobs_active (held_by, tenant_id, claim_order, id)
     WHERE held_by IS NOT NULL;
 
+-- Finds the email that waits behind a newsletter at a limit. Other jobs have no entry.
+CREATE INDEX jobs_active_mail ON jobs_active (job_name, coalesce(held_by, ''), tenant_id, claim_order, id)
+    WHERE job_name IN ('django_pgjobs.mail.send_email', 'django_pgjobs.mail.send_bulk_email');
+
 -- The unfinished members of a batch.
 CREATE INDEX jobs_active_batch ON jobs_active (batch_id, id) WHERE batch_id IS NOT NULL;
 

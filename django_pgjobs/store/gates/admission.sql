@@ -115,6 +115,14 @@ asked AS MATERIALIZED (
         given.fence_token,
         given.gate,
         given.cost,
+        -- An email goes just ahead of bulk mail in the same claim, which would take back the turn that it gave up.
+        least(
+            given.position,
+            CASE WHEN job.job_name = @EMAIL_JOB THEN
+                min(given.position) FILTER (WHERE job.job_name = @BULK_EMAIL_JOB)
+                    OVER (PARTITION BY given.gate, job.tenant_id, job.priority) - 0.5
+            END
+        ) AS turn,
         given.position,
         job.id IS NOT NULL AS is_owned,
         job.tenant_id,
@@ -129,6 +137,8 @@ asked AS MATERIALIZED (
     ) WITH ORDINALITY AS given (id, fence_token, gate, cost, position)
     LEFT JOIN LATERAL (
         SELECT jobs_active.id,
+            jobs_active.job_name,
+            jobs_active.priority,
             jobs_active.tenant_id,
             jobs_active.claim_order,
             jobs_active.held_cost,
@@ -196,7 +206,7 @@ judged AS MATERIALIZED (
         AND heads.tenant_id = asked.tenant_id
         AND asked.held_cost IS NULL
         AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
-    WINDOW line AS (PARTITION BY asked.gate ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position)
+    WINDOW line AS (PARTITION BY asked.gate ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.turn, asked.position)
 ),
 closed AS MATERIALIZED (
     SELECT DISTINCT ON (judged.id) judged.id,

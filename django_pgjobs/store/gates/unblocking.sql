@@ -12,10 +12,13 @@
 -- last, and unblocks an equal number of jobs for each. A job that needs more permits than are free holds
 -- back the jobs behind it, so that it does not starve.
 --
+-- Bulk mail gives its turns to its tenant's other mail in the line, unless that has a lower priority. Other
+-- jobs keep their turns.
+--
 -- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null)
 -- and `opens_in` (the time until a counted use or an exhaustion expires, or null).
 -- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
--- Index   jobs_active_lines, limit_uses_pkey
+-- Index   jobs_active_lines, jobs_active_mail, limit_uses_pkey
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
         set_config('synchronous_commit', 'off', true)
@@ -102,7 +105,10 @@ line AS MATERIALIZED (
     SELECT tenants.gate,
         tenants.size,
         tenants.step,
+        tenants.tenant_id,
         job.id,
+        job.job_name,
+        job.priority,
         least(coalesce(job.held_cost, 1), tenants.most) AS cost,
         row_number() OVER (
             PARTITION BY tenants.gate, tenants.tenant_id
@@ -111,6 +117,8 @@ line AS MATERIALIZED (
     FROM tenants
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
+            jobs_active.job_name,
+            jobs_active.priority,
             jobs_active.claim_order,
             jobs_active.held_cost
         FROM jobs_active
@@ -123,10 +131,42 @@ line AS MATERIALIZED (
 ),
 next AS MATERIALIZED (
     SELECT line.gate,
+        line.tenant_id,
         line.id,
+        line.job_name,
+        line.priority,
         line.size,
         sum(line.cost) OVER (PARTITION BY line.gate ORDER BY line.position, line.step) AS upto
     FROM line
+),
+bulk_turns AS (
+    SELECT next.gate,
+        next.tenant_id,
+        max(next.priority) AS priority,
+        array_agg(next.id ORDER BY next.upto DESC) AS ids
+    FROM next
+    WHERE next.upto <= next.size
+        AND next.job_name = @BULK_EMAIL_JOB
+    GROUP BY next.gate, next.tenant_id
+),
+overtaking AS MATERIALIZED (
+    SELECT bulk_turns.gate,
+        email.id,
+        bulk_turns.ids[row_number() OVER (PARTITION BY bulk_turns.gate, bulk_turns.tenant_id)] AS bulk_id
+    FROM bulk_turns
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id, jobs_active.priority
+        FROM jobs_active
+        WHERE jobs_active.job_name = @EMAIL_JOB
+            -- Without coalesce, the planner may use jobs_active_lines, where it would read the whole newsletter.
+            AND coalesce(jobs_active.held_by, '') = bulk_turns.gate
+            AND jobs_active.tenant_id = bulk_turns.tenant_id
+            AND jobs_active.id NOT IN (SELECT next.id FROM next WHERE next.upto <= next.size)
+        ORDER BY jobs_active.claim_order, jobs_active.id
+        LIMIT cardinality(bulk_turns.ids)
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS email
+    WHERE email.priority >= bulk_turns.priority
 ),
 -- Resumed workflows don't wait for the rate. The conditions on max_attempts and claims find them in jobs_active_held_by.
 resumed AS MATERIALIZED (
@@ -149,7 +189,12 @@ resumed AS MATERIALIZED (
     ) AS job
 ),
 chosen AS MATERIALIZED (
-    SELECT next.gate, next.id FROM next WHERE next.upto <= next.size
+    SELECT next.gate, next.id
+    FROM next
+    WHERE next.upto <= next.size
+        AND next.id NOT IN (SELECT overtaking.bulk_id FROM overtaking)
+    UNION
+    SELECT overtaking.gate, overtaking.id FROM overtaking
     UNION
     SELECT resumed.gate, resumed.id FROM resumed WHERE resumed.fits
 ),

@@ -32,6 +32,7 @@ from typing import Final, NamedTuple
 from ...schema.gate_names import PREFIXES
 from ...schema.job_columns import ENQUEUED, FIRED, Path, columns_of
 from ...schema.job_data import ERASED_RESULT, FIELD_NAME, PART, places_of
+from ...schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
 from ...states import SETTLE, SUSPECT_AFTER, EndReason
 
 FOLDER: Final = "fragments"
@@ -60,6 +61,8 @@ _CONSTANTS: Final = {
     "FIRED_ARRAYS": _arrays(FIRED),
     "ERASED_RESULT": f"'{json.dumps(ERASED_RESULT)}'::jsonb",
     "FIELD_NAME": f"'^{FIELD_NAME}$'",
+    "EMAIL_JOB": f"'{EMAIL_JOB}'",
+    "BULK_EMAIL_JOB": f"'{BULK_EMAIL_JOB}'",
     "SETTLE": f"'{SETTLE}'",
     "SUSPECT_AFTER": str(SUSPECT_AFTER),
     **{f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()},
