@@ -33,7 +33,8 @@ def email_options(**options: Any) -> Iterator[None]:
 def may_need_priority() -> bool:
     """Return whether mail has limits, and only a priority gets it past pending bulk mail."""
     conf = get_settings()
-    return bool((conf.email_options or {}).get("limits")) and not conf.fair_names
+    names_take_turns = conf.fair_names and conf.concurrency != 1
+    return bool((conf.email_options or {}).get("limits")) and not names_take_turns
 
 
 def options_of(

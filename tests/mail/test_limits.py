@@ -30,12 +30,14 @@ def test_a_limit_gives_mail_no_priority(settings, is_fair):
     assert ActiveJob.objects.get(**RESET).priority == 0
 
 
-@pytest.mark.parametrize(("is_fair", "priority"), [(True, 0), (False, 1)])
-def test_mail_outranks_a_newsletter_only_if_names_do_not_take_turns(settings, is_fair, priority):
+@pytest.mark.parametrize(
+    ("options", "priority"), [({}, 0), ({"FAIR_NAMES": False}, 1), ({"CONCURRENCY": 1}, 1)]
+)
+def test_mail_outranks_a_newsletter_only_if_names_do_not_take_turns(settings, options, priority):
     async def view():
         send()
 
-    settings.PGJOBS = LIMITED | {"FAIR_NAMES": is_fair}
+    settings.PGJOBS = LIMITED | {"FAIR_NAMES": True} | options
     with email_options(bulk=True):
         send()
     asyncio.run(view())
