@@ -34,7 +34,7 @@ DIFFERENCES = {
     "TestPreSendSignal.test_pre_send": "A receiver gets a copy of the message.",
     "TestPostSendSignal.test_post_send": "A receiver gets a copy of the message.",
     "TestPostSendSignal.test_rejected_recipients": (
-        "The test's response is an object on the message. It can't be stored, so the job is dead."
+        "The test's response is an object on the message. It can't be stored, so it isn't used."
     ),
     "AmazonSESBackendStandardEmailTests.test_non_ascii_headers": (
         "Django can't encode a domain that is valid only in IDNA 2008. The caller gets its error."
