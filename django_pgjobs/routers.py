@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
-from django.apps import apps
 from django.db import connections, router
 from django.db.models import Model
 
 from .conf import get_settings, get_shards
 from .definitions.attempts.context import running_job
+from .store.monitoring.server import has_table
 
 _APP_LABEL = "django_pgjobs"
 
@@ -27,10 +27,10 @@ class PgJobsRouter:
     def db_for_read(self, model: type[Model], **hints: Any) -> str | None:
         """Read from the primary, because a replica may be stale."""
         alias = self.db_for_write(model, **hints)
-        if alias is None and running_job() and get_settings().read_from_primary:
+        if alias is None and (job := running_job()) and get_settings().read_from_primary:
             # The router of a read-only model may raise an exception to refuse writes.
             with suppress(Exception):
-                return _primary_of(model, hints)
+                return _primary_of(model, hints, job.id)
         return alias
 
     def db_for_write(self, model: type[Model], **hints: Any) -> str | None:
@@ -50,54 +50,27 @@ class PgJobsRouter:
         return db in get_shards() if app_label == _APP_LABEL else None
 
 
-def _primary_of(model: type[Model], hints: dict[str, Any]) -> str | None:
+def _primary_of(model: type[Model], hints: dict[str, Any], job_id: int) -> str | None:
     """Return the database that a model is written to, unless the model lives only in another."""
-    routers = [other for other in router.routers if not isinstance(other, PgJobsRouter)]
     primary = router.db_for_write(model, **hints)
-    if _is_migrated(model, primary):
+    if model._meta.managed and router.allow_migrate_model(primary, model):
         return primary
-    if _ask(router.routers, "db_for_write", model, hints) is None:
+    writers = [other for other in router.routers if hasattr(other, "db_for_write")]
+    if not any(writer.db_for_write(model, **hints) for writer in writers):
         # Django falls back to the default database, which lacks the tables of a read-only one.
         return None
-    # A router that sends all writes to one database also answers for read-only models.
-    source = _ask(routers, "db_for_read", model, hints)
-    return primary if source is None or _is_replica(source, primary, routers) else None
+    # A router that sends all writes to one database also answers for a warehouse's models. In
+    # doubt, use the primary: a missing table raises an error, but a stale read goes unnoticed.
+    with suppress(Exception):
+        if _lacks_table(primary, model._meta.db_table, job_id):
+            return None
+    return primary
 
 
-def _ask(
-    routers: Iterable[object], method: str, model: type[Model], hints: dict[str, Any]
-) -> str | None:
-    """Return the first database that a router names, without Django's fallback."""
-    for other in routers:
-        if hasattr(other, method) and (alias := getattr(other, method)(model, **hints)):
-            return str(alias)
-    return None
-
-
-def _is_migrated(model: type[Model], alias: str) -> bool:
-    return model._meta.managed and router.allow_migrate_model(alias, model)
-
-
-def _is_replica(alias: str, primary: str, routers: list[object]) -> bool:
-    """Return whether ``alias`` may be a copy of ``primary``.
-
-    In doubt it is: a missing table raises an error, but a stale read goes unnoticed.
-    """
-    options = connections.settings[alias]
-    # A physical replica has its primary's name, unless a pooler gives it another.
-    has_same_name = options["NAME"] == connections.settings.get(primary, {}).get("NAME")
-    if has_same_name or options["TEST"]["MIRROR"] == primary:
-        return True
-    sources = _find_sources(primary, routers)
-    return not sources or alias in sources
-
-
-def _find_sources(primary: str, routers: list[object]) -> set[str]:
-    """Return the databases from which the project reads the models that ``primary`` has."""
-    sources = set()
-    for model in apps.get_models():
-        # A router may refuse a model, or need hints for it.
-        with suppress(Exception):
-            if router.db_for_write(model) == primary and _is_migrated(model, primary):
-                sources.add(_ask(routers, "db_for_read", model, {}) or primary)
-    return sources
+@lru_cache(maxsize=1024)
+def _lacks_table(alias: str, table: str, _job_id: int) -> bool:
+    """Ask once per job, because a table may be created while the worker runs."""
+    connection = connections[alias]
+    if connection.vendor != "postgresql":
+        return False
+    return not has_table(connection, connection.ops.quote_name(table))

@@ -179,45 +179,28 @@ class KeepsGroupsElsewhere(ReadsGroupsElsewhere):
         return model_name != "group"
 
 
-class MigratesNothing(ReadsGroupsElsewhere):
-    def allow_migrate(self, db, app_label, **hints):
-        return False
-
-    def db_for_write(self, model, **hints):
-        return "legacy"
-
-
-class ReadsAllElsewhere:
-    def db_for_read(self, model, **hints):
-        return "elsewhere"
-
-
 class WritesToDefault(ReadsFromReplica):
     def db_for_write(self, model, **hints):
         return "default"
 
 
 @pytest.mark.parametrize(
-    ("own", "is_managed", "options", "alias"),
+    ("own", "is_managed", "table", "alias"),
     [
-        (ReadsGroupsElsewhere, False, {"NAME": "warehouse"}, "elsewhere"),
-        (KeepsGroupsElsewhere, True, {"NAME": "warehouse"}, "elsewhere"),
-        (ReadsGroupsElsewhere, True, {"NAME": "pooled"}, "default"),
-        (ReadsGroupsElsewhere, False, {}, "default"),
-        (
-            ReadsGroupsElsewhere,
-            False,
-            {"NAME": "pooled", "TEST": {"MIRROR": "default"}},
-            "default",
-        ),
-        (ReadsAllElsewhere, False, {"NAME": "pooled"}, "default"),
-        (MigratesNothing, False, {"NAME": "pooled"}, "legacy"),
+        (ReadsGroupsElsewhere, False, "sales", "elsewhere"),
+        (ReadsGroupsElsewhere, False, '"warehouse"."auth_group"', "elsewhere"),
+        (KeepsGroupsElsewhere, True, "sales", "elsewhere"),
+        (ReadsGroupsElsewhere, True, "auth_group", "default"),
+        (ReadsGroupsElsewhere, False, "auth_group", "default"),
+        (ReadsGroupsElsewhere, False, '"lagging"."auth_group"', "default"),
+        (KeepsGroupsElsewhere, True, "auth_group", "default"),
     ],
 )
+@pytest.mark.parametrize("options", [{}, {"NAME": "another"}])
 def test_a_model_stays_in_a_warehouse_but_not_in_a_replica(
-    declare, settings, *, own, is_managed, options, alias
+    declare, settings, *, own, is_managed, table, options, alias
 ):
-    @declare
+    @declare(atomic=True)
     def route():
         return router.db_for_read(Group)
 
@@ -225,6 +208,7 @@ def test_a_model_stays_in_a_warehouse_but_not_in_a_replica(
     settings.DATABASE_ROUTERS = [OURS, own(), WritesToDefault()]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Group._meta, "managed", is_managed)
+        patch.setattr(Group._meta, "db_table", table)
         patch.setitem(connections.settings, "elsewhere", connections.settings["default"] | options)
 
         assert results() == [alias]

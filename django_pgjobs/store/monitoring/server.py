@@ -102,6 +102,11 @@ def read_statement_timeout(connection: Executor) -> int:
     return int(fetch_value(connection, "observe/read_statement_timeout", {}))
 
 
+def has_table(connection: Executor, name: str) -> bool:
+    """Return whether there is a table or a view with this quoted name."""
+    return bool(fetch_value(connection, "observe/has_table", {"name": name}))
+
+
 def list_hidden_tables(connection: Executor, tables: Sequence[str]) -> list[str]:
     """Return tables whose rows may be hidden."""
     return fetch_values(connection, "observe/list_hidden_tables", {"tables": list(tables)})

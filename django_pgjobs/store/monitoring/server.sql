@@ -93,6 +93,15 @@ FROM pg_settings
 WHERE pg_settings.name = 'statement_timeout'
 
 
+-- observe/has_table: check whether a table or a view exists.
+--
+-- name  text  as a query would spell it, with or without a schema
+--
+-- Returns `has_table`.
+-- Locks   nothing.
+SELECT to_regclass(%(name)s::text) IS NOT NULL AS has_table
+
+
 -- observe/list_hidden_tables: list the tables in which row-level security may hide rows from this role.
 --
 -- tables  text[]  their names
