@@ -76,9 +76,11 @@ def _for_scripts(context: template.Context, job: object, *, is_live: bool) -> di
     if is_live and not query and hasattr(request, "_cache_update_cache"):
         # Django's page cache would answer every reload with the unfinished job.
         vars(request)["_cache_update_cache"] = False
+    # A later tag may show what the request has enqueued, and can't take back a <meta> refresh.
+    may_refresh = not query and not record_of(request).job_ids
     return {
         "reload_query": query,
-        "is_page_load": not query and _is_page_load(request),
+        "is_page_load": may_refresh and _is_page_load(request),
         # For the bars above this one, which have already been rendered.
         "stops_reloads": shows_own_job and _is_page_load(request),
         "refresh_every": REFRESH_EVERY,

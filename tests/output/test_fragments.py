@@ -72,14 +72,16 @@ def test_a_page_is_not_cached_before_its_job_has_finished(client):
 def test_an_unrelated_enqueue_does_not_stop_a_reload(client):
     url = f"/visit/{noop.enqueue().id}"
 
-    assert reloads(response := client.get(url)) == (True, True)
+    assert reloads(response := client.get(url)) == (True, False)
+    assert "Reload the page" in response.text
     assert "data-pgjobs-no-reload" not in response.text
     assert reloads(client.post(url)) == (False, False)
 
 
 @pytest.mark.urls("tests.output.repeats")
-def test_an_older_jobs_bar_does_not_repeat_the_pages_enqueue(client):
-    page = client.get(f"/both/{noop.enqueue().id}").text
+@pytest.mark.parametrize("position", ["above", "below"])
+def test_an_older_jobs_bar_does_not_repeat_the_pages_enqueue(client, position):
+    page = client.get(f"/both/{noop.enqueue().id}?{position}").text
 
     assert "http-equiv" not in page
 
