@@ -124,12 +124,12 @@ def _adopt_shard(actor: SystemActor, adoption: Adoption) -> None:
 
 
 def _pause_schedules() -> list[int]:
-    """Pause the stored schedules and return their ids. Restart those that the code declares."""
+    """Pause the schedules that this codebase doesn't declare, and return their ids."""
     # A declared schedule is this site's own, but the times that it has missed are not.
     CronSchedule.objects.update(active_since=Now(), next_run_at=None, queued_slot_at=None)
-    stored = CronSchedule.objects.filter(owner="", enabled=True)
-    ids = list(stored.values_list("pk", flat=True))
-    stored.update(enabled=False)
+    copied = CronSchedule.objects.filter(enabled=True).exclude(owner=get_settings().schedule_owner)
+    ids = list(copied.values_list("pk", flat=True))
+    copied.update(enabled=False)
     return ids
 
 

@@ -8,13 +8,15 @@ from io import StringIO
 
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import connection
+from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs import enqueue_batch
 from django_pgjobs.administration import copies
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.maintainer import Maintainer
-from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobWorker
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, JobWorker
 from django_pgjobs.models.internal import AlertState, EnvironmentMark
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -185,3 +187,49 @@ def test_it_asks_even_without_a_terminal(db, monkeypatch):
 
     call_command("pgjobs_adopt_copy")
     assert not ActiveJob.objects.exists()
+
+
+def test_the_question_names_the_environment_that_would_lose_its_jobs(db, monkeypatch, capsys):
+    monkeypatch.setattr("sys.stdin", StringIO("no\n"))
+    EnvironmentMark.objects.create(id=1, name="production")
+
+    with pytest.raises(CommandError, match="Not confirmed"):
+        call_command("pgjobs_adopt_copy")
+
+    assert "'production'" in capsys.readouterr().out
+
+
+def test_the_sites_own_database_is_refused_before_the_question(db, monkeypatch):
+    monkeypatch.setattr("sys.stdin", StringIO("no\n"))
+    EnvironmentMark.objects.create(id=1, name="staging")
+
+    with pytest.raises(CommandError, match="already belongs"):
+        call_command("pgjobs_adopt_copy")
+
+
+def test_a_role_that_may_miss_jobs_is_refused(db):
+    with connection.cursor() as cursor:
+        cursor.execute("ALTER TABLE jobs_active ENABLE ROW LEVEL SECURITY")
+        cursor.execute("SET LOCAL ROLE pg_read_all_data")
+
+    with pytest.raises(CommandError, match="hide rows of jobs_active"):
+        adopt()
+
+
+def test_a_copy_must_be_migrated_first(db):
+    MigrationRecorder(connection).migration_qs.filter(
+        app="django_pgjobs", name__gt="0033"
+    ).delete()
+
+    with pytest.raises(CommandError, match="migrate"):
+        adopt()
+
+
+def test_only_the_schedules_of_this_codebase_keep_firing(db, settings):
+    settings.PGJOBS |= {"SCHEDULE_OWNER": "shop"}
+    for owner in ("shop", "billing"):
+        factories.CronScheduleFactory(owner=owner)
+
+    adopt()
+
+    assert CronSchedule.objects.get(enabled=True).owner == "shop"

@@ -9,6 +9,7 @@ from django.db import connections
 
 from ...administration.copies import adopt_copy, require_copy
 from ...observability.database.schema import require_schema
+from ...store.environment import read_environment
 from ..interaction import add_no_input_option, shell_user, showing_progress
 from ..shard_command import DatabaseCommand, add_shard_option, chosen_shards
 
@@ -48,4 +49,7 @@ class Command(DatabaseCommand):
 
 def _describe(alias: str) -> str:
     info = connections[alias].connection.info
-    return f"{info.dbname!r} on {info.host}"
+    description = f"{info.dbname!r} on {info.host}"
+    if mark := read_environment(connections[alias]):
+        description += f" (marked as {mark!r})"
+    return description

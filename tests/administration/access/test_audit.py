@@ -15,7 +15,9 @@ from django.urls import reverse
 
 from django_pgjobs import administration
 from django_pgjobs.administration import (
+    copies,
     enqueueing,
+    environment,
     erasure,
     limits,
     moves,
@@ -75,6 +77,14 @@ READS = {
 }
 
 
+#: With the actions of the tables' owner, which the admin role may not perform.
+ALL_ACTS = ACTS | {
+    "adopt_copy": lambda who: copies.adopt_copy(who, ["default"]),
+    "change_mark": lambda who: environment.change_mark(who, "staging"),
+    "rename_environment": lambda who: environment.rename_environment(who, "production"),
+}
+
+
 def functions_of_actors():
     """Return the names of all public functions of the administration that take an actor."""
     modules = pkgutil.walk_packages(administration.__path__, f"{administration.__name__}.")
@@ -89,11 +99,12 @@ def functions_of_actors():
 
 
 def test_every_function_that_changes_something_is_covered():
-    assert functions_of_actors() - READS == set(ACTS)
+    assert functions_of_actors() - READS == set(ALL_ACTS)
 
 
-@pytest.mark.parametrize("name", ACTS)
-def test_every_operation_is_logged_in_its_own_transaction(anna, name):
+@pytest.mark.parametrize("name", ALL_ACTS)
+def test_every_operation_is_logged_in_its_own_transaction(anna, name, settings):
+    settings.PGJOBS = {**getattr(settings, "PGJOBS", {}), "ENVIRONMENT": "staging"}
     database, blocks = connections["default"], []
 
     def note_transaction(execute, sql, *arguments):
@@ -102,7 +113,7 @@ def test_every_operation_is_logged_in_its_own_transaction(anna, name):
         return execute(sql, *arguments)
 
     with (outer := transaction.atomic()), database.execute_wrapper(note_transaction):
-        ACTS[name](anna)
+        ALL_ACTS[name](anna)
         written = entries()
         transaction.set_rollback(True)
 
