@@ -13,6 +13,9 @@ from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext, sync_
 
 from . import Assumption
 
+#: The class of what ``sync_to_async`` returns.
+ThreadCall: Final = SyncToAsync
+
 
 async def context_for(executor: Executor) -> Context:
     """Return a new context in which ``sync_to_async`` submits its calls to ``executor``."""

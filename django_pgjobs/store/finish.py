@@ -117,7 +117,7 @@ class EndedJob:
     """A job whose attempt was recorded, with its new status and the attempt's stored outcome.
 
     ``batch_id`` is set if the job is finished and may have dependents: its batch's ID, or its own.
-    ``cancelled_ids`` are the jobs that its cancellation has reached after its handler returned.
+    ``cancelled_ids`` are the jobs that its cancellation has reached when its attempt ended.
     """
 
     id: JobId
@@ -216,26 +216,33 @@ def _settle(
             log=success.log,
         )
         zero = timedelta(0)
-        # The request has missed a next run that was uncommitted at the time.
-        next_runs = list(find_next_runs(connection, [success.id]))
-        cancelled = _cancel_followers(connection, success.id, next_runs)
-        ended = end_attempts(
+        return end_attempts(
             connection, [ending], worker_id=worker_id, backoff_base=zero, backoff_cap=zero, now=now
         )
-        return [replace(job, cancelled_ids=cancelled) for job in ended]
     if replacement_id and not success.has_replaced_itself:
         lock_batches(connection, success.id)
         moved = hand_over_dependents(connection, [success.id], has_succeeded=True)
         heirs = [one.successor_id for one in moved]
         return complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=heirs)
-    followers = lock_followers(connection, success.id) if is_cancelled else []
-    cancelled = _cancel_followers(connection, success.id, followers)
+    cancelled = _cancel_followers(connection, success.id) if is_cancelled else []
     ended = complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=[])
     return [replace(job, cancelled_ids=cancelled) for job in ended]
 
 
-def _cancel_followers(connection: Executor, job_id: JobId, ids: list[JobId]) -> list[JobId]:
+def _cancel_followers(connection: Executor, job_id: JobId) -> list[JobId]:
     reason = f"Not run, because job {job_id} was cancelled, although it went on to complete."
+    return _cancel_because_of(connection, job_id, lock_followers(connection, job_id), reason)
+
+
+def cancel_missed_runs(connection: Executor, job_id: JobId, ids: list[JobId]) -> list[JobId]:
+    """Cancel the next runs that were uncommitted when a job's cancellation was requested."""
+    reason = f"Not run, because job {job_id} was cancelled."
+    return _cancel_because_of(connection, job_id, ids, reason)
+
+
+def _cancel_because_of(
+    connection: Executor, job_id: JobId, ids: list[JobId], reason: str
+) -> list[JobId]:
     causes = dict.fromkeys(ids, Cause(id=job_id))
     found = cancel_jobs(connection, ids, reason=reason, causes=causes) if ids else []
     return [job.id for job in found if job.status != JobStatus.RUNNING]
@@ -297,9 +304,26 @@ def end_attempts(
         "worker_id": worker_id,
         "now": now,
     }
+    # First, because only the next runs of an unfinished job can be found.
+    cancelled = _cancel_next_runs(connection, endings, worker_id)
     ended = fetch_rows(connection, "finish/end_attempts", params, EndedJob)
     mark_retries(connection, [job.id for job in ended])
+    for job in ended:
+        job.cancelled_ids = cancelled.get(job.id) or ()
     return ended
+
+
+def _cancel_next_runs(
+    connection: Executor, endings: Sequence[Ending], worker_id: WorkerId
+) -> dict[JobId, list[JobId]]:
+    """Cancel the next runs of the jobs that were asked to stop, and return them by job."""
+    attempts = [(ending.id, ending.fence_token) for ending in endings]
+    cancelled = {}
+    for lease in check_leases(connection, attempts, worker_id=worker_id):
+        if lease.cancel_requested:
+            next_runs = list(find_next_runs(connection, [lease.id]))
+            cancelled[lease.id] = cancel_missed_runs(connection, lease.id, next_runs)
+    return cancelled
 
 
 def _or(value: timedelta | None, default: timedelta) -> timedelta:

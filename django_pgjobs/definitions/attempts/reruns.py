@@ -7,7 +7,7 @@ are counted, and a long streak ends with a dead job, which is seen and can be re
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from ...exceptions import TooManyReruns
@@ -51,17 +51,24 @@ class Streak:
         count: How many of them count toward the limit. A redrive resets it.
         at: The latest time that one was enqueued for, in seconds since 1970.
         lag: How many seconds overdue that time was when the count began.
+        period: The seconds between that time and the one before it.
     """
 
     count: int = 0
     at: float | None = None
     lag: float | None = None
+    period: float | None = None
 
 
 def streak_in(meta: str | None) -> Streak:
     """Return the streak in a job's JSON meta."""
     stored = json.loads(meta or "{}").get(RERUNS, {})
-    return Streak(count=stored.get("count", 0), at=stored.get("at"), lag=stored.get("lag"))
+    return Streak(
+        count=stored.get("count", 0),
+        at=stored.get("at"),
+        lag=stored.get("lag"),
+        period=stored.get("period"),
+    )
 
 
 def extend_streak(
@@ -79,15 +86,26 @@ def extend_streak(
     if at is not None and at > now:
         return Streak(at=at)
     if at is not None and (streak.at is None or at > streak.at):
-        # A row's schedule catches up, or falls behind. A time that is computed from the clock, at
-        # any point of the attempt, stays equally overdue forever.
-        lag = now - at
-        if streak.lag is None or abs(lag - streak.lag) > run_time + _CLOCK_SKEW:
-            return Streak(count=1, at=at, lag=lag)
-        return Streak(count=streak.count + 1, at=at, lag=streak.lag)
+        return _extend_overdue(streak, at=at, lag=now - at, run_time=run_time)
     if is_changed:
-        return Streak(count=streak.count + 1, at=streak.at, lag=streak.lag)
+        return replace(streak, count=streak.count + 1)
     return None
+
+
+def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -> Streak:
+    """Count a rerun for a later, overdue time only if that time seems to follow the clock.
+
+    Such a time stays equally overdue, and advances unevenly. A row's schedule catches up, falls
+    behind, or keeps its period to the microsecond.
+    """
+    period = None if streak.at is None else round(at - streak.at, 6)
+    # The handler may have read the clock at any point of the attempt.
+    if streak.lag is None or abs(lag - streak.lag) > run_time + _CLOCK_SKEW:
+        return Streak(count=1, at=at, lag=lag, period=period)
+    if period == streak.period:
+        # The count isn't reset, because a rounded clock often repeats a period too.
+        return replace(streak, at=at)
+    return replace(streak, count=streak.count + 1, at=at, period=period)
 
 
 def find_rerun_error(name: str, meta: str | None) -> TooManyReruns | None:

@@ -44,10 +44,13 @@ def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
         return
     origin = find_origin(caller, definition)
     if origin is Origin.HANDLER and job.key_policy:
+        # The handler has asked for whatever the policy does.
         return
-    if origin is not Origin.SAVE and _is_other_work(job, caller, definition, options):
+    if origin is Origin.SAVE:
+        job.may_repeat_caller = _may_loop(job, definition)
+    elif _is_other_work(job, caller, definition, options):
         job.may_be_next_run = job.key_policy is None and get_settings().unique_next_run
-    elif origin is not Origin.HANDLER:
+    elif origin is Origin.COMMIT_HOOK:
         job.may_repeat_caller = _may_loop(job, definition)
 
 
@@ -128,10 +131,10 @@ def _as_next_run(
 ) -> NewJob | None:
     """Return a job with its link to the running one, or None if it must not be written."""
     meta: dict[str, Any] = json.loads(job.meta or "{}")
+    if own.is_cancelled and not _is_rescheduling(job, own):
+        return None
     if not own.is_cancelled:
         meta["previous_run"] = str(own.id)
-    elif not _is_rescheduling(job, own):
-        return None
     if job.may_repeat_caller:
         if (streak := _next_streak(job, own, caller, definition)) is None:
             warn_absorbed(job, own.id)
@@ -151,14 +154,16 @@ def _next_streak(
     job: NewJob, own: OwnJob, caller: JobContext, definition: JobDefinition
 ) -> Streak | None:
     streak = streak_in(caller._meta)
-    if streak.at is None:
-        streak = replace(streak, at=own.enqueued_for)
+    at = job.scheduled_at.timestamp() if job.scheduled_at else None
+    # A first job may have been enqueued without its row's time, so any other may be the next one.
+    if streak.at is None and at == own.enqueued_for:
+        streak = replace(streak, at=at)
     # A save that restores the claimed arguments must reach the rerun that an earlier save wrote.
     is_changed = rerun_state(caller).has_rerun or has_other_arguments(job, [caller], definition)
     return extend_streak(
         streak,
         is_changed=is_changed,
-        at=job.scheduled_at.timestamp() if job.scheduled_at else None,
+        at=at,
         now=datetime.now(UTC).timestamp(),
         run_time=monotonic() - rerun_state(caller).started_at,
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from enum import Enum, auto
@@ -56,15 +56,20 @@ def find_origin(caller: JobContext, definition: JobDefinition) -> Origin:
         if module == Signal.__module__ or _is_orm_method(frame):
             return Origin.SAVE
         if module == BaseDatabaseWrapper.__module__:
-            if id(frame.f_locals.get("func")) not in rerun_state(caller).hook_ids:
-                return Origin.SAVE
-            return Origin.HANDLER if _defers_itself(definition) else Origin.COMMIT_HOOK
+            # This is the local variable of Django's on_commit() and run_and_clear_commit_hooks().
+            return _origin_of_hook(frame.f_locals.get("func"), caller, definition)
     return Origin.HANDLER
+
+
+def _origin_of_hook(hook: object, caller: JobContext, definition: JobDefinition) -> Origin:
+    if id(hook) not in rerun_state(caller).hook_ids:
+        return Origin.SAVE
+    return Origin.HANDLER if _defers_itself(definition) else Origin.COMMIT_HOOK
 
 
 @contextmanager
 def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
-    """Note the origin of an awaited enqueue, whose thread can't see the coroutine's stack."""
+    """Note the origin of an awaited call, whose thread can't see the coroutine's stack."""
     if (caller := own_caller(definition)) is None:
         yield
         return
@@ -73,6 +78,20 @@ def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
         yield
     finally:
         _awaited_from.reset(token)
+
+
+def noting_awaits(call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+    """Wrap the call of ``sync_to_async``, through which ``asave()`` may register a hook."""
+
+    @wraps(call)
+    async def call_in_thread(*args: Any, **kwargs: Any) -> Any:
+        caller = running_job()
+        if caller is None or (definition := registry.peek(caller.name)) is None:
+            return await call(*args, **kwargs)
+        with noting_async_caller(definition):
+            return await call(*args, **kwargs)
+
+    return call_in_thread
 
 
 def noting_hooks(on_commit: Callable[..., None]) -> Callable[..., None]:

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from ...states import FREE_SHUTDOWNS, KILLED_WHILE_STOPPING, JobStatus
 from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 from ..expiry import mark_retries
+from ..finish import cancel_missed_runs
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +54,12 @@ def reap_leases(
         "fingerprint": KILLED_WHILE_STOPPING,
         "now": now,
     }
-    reaped = fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)
+    reaped = []
+    for *columns, next_run_ids in run(connection, "maintain/reap_leases", params):
+        attempt = ReapedAttempt(*columns)
+        reaped.append(attempt)
+        if next_run_ids:
+            cancel_missed_runs(connection, attempt.id, next_run_ids)
     mark_retries(connection, [attempt.id for attempt in reaped])
     return reaped
 

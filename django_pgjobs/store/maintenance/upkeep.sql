@@ -28,7 +28,7 @@
 -- other outcome. Crashes with the same job name share a fingerprint.
 --
 -- Returns a row for each reaped attempt: `id`, `job_name`, `queue_name`, `worker_id`,
--- `attempt` and `status` (the job's new one).
+-- `attempt`, `status` (the job's new one) and, if its cancellation was requested, `next_run_ids`.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_running, job_attempts_lost
 WITH found AS MATERIALIZED (
@@ -40,7 +40,8 @@ WITH found AS MATERIALIZED (
         @runs_once(jobs_active) AS runs_once,
         @runs_once(jobs_active) AND NOT @has_used_only_attempt(jobs_active) AS is_unstarted,
         coalesce(jobs_active.meta -> 'outages', '{}') AS free_retries,
-        jobs_active.cancel_requested
+        jobs_active.cancel_requested,
+        CASE WHEN jobs_active.cancel_requested THEN ARRAY(SELECT next_run.id FROM @next_runs(jobs_active) AS next_run) END AS next_run_ids
     FROM jobs_active
     WHERE @is_running(jobs_active)
         AND jobs_active.lease_expires < coalesce(%(now)s::timestamptz, statement_timestamp())
@@ -76,6 +77,7 @@ expired AS MATERIALIZED (
             ELSE @OUT_OF_ATTEMPTS_END
         END AS end_reason,
         found.is_unstarted,
+        found.next_run_ids,
         verdict.is_uncounted OR found.is_superseded AS is_uncounted,
         @next_status(
             found, found.is_superseded, found.cancel_requested, verdict.is_pill, verdict.is_uncounted, 'failed'
@@ -195,7 +197,8 @@ SELECT expired.id,
     expired.queue_name,
     expired.locked_by AS worker_id,
     expired.attempt,
-    expired.status
+    expired.status,
+    expired.next_run_ids
 FROM expired
 WHERE expired.id IN (
     SELECT waiting.id FROM waiting

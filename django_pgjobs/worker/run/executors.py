@@ -12,8 +12,10 @@ from functools import wraps
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
+from ...adapters.asgiref import ThreadCall
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import has_timed_out
+from ...producer.keys.origins import noting_awaits
 from ..process_changes import once, patch
 from .outcomes.reporting import errors_logged, log_aside
 from .stopping.origins import Origin, origins, started_by
@@ -25,9 +27,10 @@ _process_pools: Final = WeakKeyDictionary[Future[Any], int]()
 
 @once
 def track_calls() -> None:
-    """Note the attempt of each call that is submitted from now on."""
+    """Note where each call that is submitted from now on comes from."""
     for kind in (ThreadPoolExecutor, ProcessPoolExecutor):
         patch(kind, "submit", _tracked(kind.submit))
+    patch(ThreadCall, "__call__", noting_awaits(ThreadCall.__call__))
 
 
 def _tracked(submit: Callable[..., Future[Any]]) -> Callable[..., Future[Any]]:

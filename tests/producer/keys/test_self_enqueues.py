@@ -194,7 +194,7 @@ def test_a_hook_gets_the_running_job_unless_it_corrects_or_joins_a_batch(declare
     def index() -> list:
         return Groups().create()
 
-    job = index.enqueue()
+    job = index.using(at="2020-01-01T00:00Z").enqueue()
     ActiveJob.objects.update(job_name="tests.scan")
     other = noop.using(delay="1d").prepare()
     batch = enqueue_batch([other])
