@@ -20,7 +20,8 @@ a thread when the handler runs in an event loop.
     The maintenance process has closed the attempt of a dead worker, or a stopping worker has
     interrupted a job with ``max_attempts=1``. ``attempt`` has ``id``, ``job_name``,
     ``queue_name``, ``worker_id``, ``attempt`` and ``status``. ``status`` is the job's new status,
-    which is ``dead`` if this was its last attempt.
+    which is ``dead`` if this was its last attempt. It is also sent for an outbox event that is
+    dead because it is too old, with an empty ``worker_id``.
 ``jobs_cancelled(sender, job_ids, reason)``
     Jobs were cancelled while they were not running. ``reason`` is ``"cancelled"`` (by an operator
     or by code), ``"expired"``, ``"superseded"`` (by a job with newer arguments), or

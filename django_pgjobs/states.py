@@ -106,8 +106,25 @@ SETTLE_QUEUE = "pgjobs.celery"
 
 #: The jobs that deliver outbox events.
 EVENT_JOBS = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
-#: Keys of their metadata, as in the fragments ``max_age`` and ``is_customers_matter``.
-MAX_AGE, FOR_CUSTOMER = "pgjobs_max_age", "pgjobs_for_customer"
+#: Keys of their metadata, as in the fragments ``max_age`` and ``is_customers_fault``.
+MAX_AGE = "pgjobs_max_age"
+FOR_CUSTOMER = "pgjobs_for_customer"
+#: A key of the meta of a webhook whose URL has its own circuit breaker.
+URL_DIGEST = "url_digest"
+
+
+class Fault(StrEnum):
+    """What is to blame for a failed delivery of an outbox event."""
+
+    #: The site's own code or settings. It says nothing about the target.
+    SITE = "site"
+    #: The target works, but has refused this event, which uses its own attempts.
+    EVENT = "event"
+    #: The host works, but refuses everything that is sent to this URL.
+    URL = "url"
+    #: The target may be down.
+    TARGET = "target"
+
 
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2

@@ -205,6 +205,8 @@ class PgJobsSettings:
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
     #: The default ``MAX_EVENT_AGE`` of webhook targets. None means no limit.
     webhook_max_event_age: timedelta | None = None
+    #: Whether each webhook URL has a circuit breaker, so that it can't stop others on its host.
+    webhook_breaker_per_url: bool = False
     #: Dotted path of the Celery app whose tasks run as jobs, if it isn't found automatically. With
     #: ``CELERY_QUEUES``, it is instead the app whose broker gets their jobs.
     celery_app: str | None = None

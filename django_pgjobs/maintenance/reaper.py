@@ -143,7 +143,7 @@ class Reaper:
         )
         for attempt in reaped:
             signals.attempt_lost.send_robust(type(self), attempt=attempt)
-        _count(connection, reaped)
+        count_endings(connection, reaped, lost=reaped)
         return Report(
             touched=[attempt.id for attempt in reaped], is_full=len(reaped) >= batch_size
         )
@@ -154,9 +154,14 @@ def _is_open(connection: psycopg.Connection[Any], until: datetime | None, now: d
     return until is not None and now <= until and bool(list_expiring_leases(connection, by=until))
 
 
-def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt]) -> None:
+def count_endings(
+    connection: psycopg.Connection[Any],
+    reaped: Sequence[ReapedAttempt],
+    *,
+    lost: Sequence[ReapedAttempt] = (),
+) -> None:
     """Add the lost attempts, and the jobs that are now dead, to the statistics and charts."""
-    counts = Counter((LOST, attempt.queue_name, attempt.job_name) for attempt in reaped)
+    counts = Counter((LOST, attempt.queue_name, attempt.job_name) for attempt in lost)
     counts.update(
         (DEAD, attempt.queue_name, attempt.job_name)
         for attempt in reaped

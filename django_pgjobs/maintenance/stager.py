@@ -11,7 +11,9 @@ import psycopg
 from .. import signals
 from ..store.claim import list_queues, stage_jobs, wake_idle_workers
 from ..store.expiry import expire_retries
+from ..store.maintenance.expired_events import list_expired_events
 from ..store.maintenance.upkeep import expire_jobs
+from .reaper import count_endings
 from .service import Report
 
 #: How many idle workers to wake per queue with pending jobs. One is too few, because a worker that
@@ -56,5 +58,10 @@ class Expirer:
         expired += expire_retries(connection, limit=batch_size)
         if expired:
             signals.jobs_cancelled.send_robust(type(self), job_ids=expired, reason="expired")
-        ended = expired + expire_retries(connection, limit=batch_size, events=True)
+        if dead := expire_retries(connection, limit=batch_size, events=True):
+            events = list_expired_events(connection, dead)
+            for event in events:
+                signals.attempt_lost.send_robust(type(self), attempt=event)
+            count_endings(connection, events)
+        ended = expired + dead
         return Report(touched=ended, is_full=len(ended) >= batch_size)

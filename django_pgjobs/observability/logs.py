@@ -60,9 +60,14 @@ def log_lease_lost(*, job_id: int, fence_token: int, **kwargs: Any) -> None:
 
 @receiver(signals.attempt_lost, dispatch_uid="django_pgjobs.observability.logs")
 def log_death(*, sender: object, attempt: ReapedAttempt, **kwargs: Any) -> None:
-    """Log a job that the reaper has found dead. A worker, which is no sender, logs its own."""
-    if sender is not None and attempt.status == JobStatus.DEAD:
-        cause = "its lease expired"
+    """Log a job that maintenance has found dead. A worker, which is no sender, logs its own."""
+    if getattr(attempt, "is_customers_fault", False):
+        # An error would alert, through Sentry or Django's mail to the admins.
+        message = "job dead: a customer's receiver did not accept it in time. id=%s name=%s"
+        extra = {"job_id": attempt.id, "job_name": attempt.job_name}
+        maintenance_logger.warning(message, attempt.id, attempt.job_name, extra=extra)
+    elif sender is not None and attempt.status == JobStatus.DEAD:
+        cause = "its lease expired" if attempt.worker_id else "it was not delivered in time"
         maintenance_logger.error(
             "job dead: %s. id=%s name=%s attempt=%s queue=%s worker=%s",
             cause,

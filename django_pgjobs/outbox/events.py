@@ -10,6 +10,7 @@ from typing import Any, Final
 from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import unpickled_with_defaults
+from ..definitions.attempts.faults import blaming_the_site
 
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"
@@ -69,4 +70,5 @@ class Event:
         }
         if self.key is None or self.key == "":
             del attributes["subject"]
-        return json.dumps(attributes, cls=_Encoder, ensure_ascii=False, separators=(",", ":"))
+        with blaming_the_site():
+            return json.dumps(attributes, cls=_Encoder, ensure_ascii=False, separators=(",", ":"))

@@ -13,8 +13,10 @@ from typing import Any, Final, cast
 from django.core.exceptions import ImproperlyConfigured
 
 from ..definitions.attempts.chunks import ChunkedJob
+from ..definitions.attempts.faults import blame, blaming_the_site
 from ..definitions.gates.breakers import Breaker
 from ..producer.decorator import job
+from ..states import FOR_CUSTOMER, Fault
 from .deadlines import DEFAULT_SECONDS, JOB_TIMEOUT, delivering, has_time_for, postponed
 from .events import Event
 from .targets import AsyncTarget, Target, get_target
@@ -85,13 +87,15 @@ async def asend_events(jobs: list[ChunkedJob]) -> None:
 
 def _send(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
-        target = cast("Target", get_target(name))
+        with blaming_the_site():
+            target = cast("Target", get_target(name))
         _record(jobs, target.send(_events_of(target, jobs)))
 
 
 async def _asend(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
-        target = cast("AsyncTarget", get_target(name))
+        with blaming_the_site():
+            target = cast("AsyncTarget", get_target(name))
         _record(jobs, await target.send(_events_of(target, jobs)))
 
 
@@ -101,6 +105,9 @@ def _failing_only(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
     try:
         yield
     except Exception as error:
+        # An error that fails the events of all customers at once is not one receiver's.
+        if any(FOR_CUSTOMER in member.meta for member in jobs):
+            blame(error, Fault.SITE)
         for one in jobs:
             if one.outcome is None:
                 one.end(error)
@@ -132,3 +139,4 @@ def _record(jobs: Sequence[ChunkedJob], errors: Sequence[BaseException | None]) 
             one.complete()
         else:
             one.end(error)
+            blame(error, Fault.TARGET)

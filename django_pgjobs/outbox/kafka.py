@@ -8,16 +8,42 @@ from functools import partial
 from typing import Any, Final
 
 from aiokafka import AIOKafkaProducer
-from aiokafka.errors import KafkaTimeoutError
+from aiokafka.errors import (
+    CorruptRecordException,
+    InvalidTopicError,
+    KafkaError,
+    KafkaTimeoutError,
+    MessageSizeTooLargeError,
+    RecordListTooLargeError,
+    TopicAuthorizationFailedError,
+    UnknownTopicOrPartitionError,
+)
 
 from ..adapters import Assumption
+from ..definitions.attempts.faults import blame, fault_of
 from ..parsing import Duration
+from ..states import Fault
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
 
 #: How long a producer that is being closed may take to send what it still has.
 _FLUSH_SECONDS: Final = 1
+
+#: How long a cluster may take to list its topics, before it counts as down.
+_LISTING_SECONDS: Final = 5
+
+#: The errors that are about one topic or one event.
+_REFUSALS: Final = (
+    CorruptRecordException,
+    InvalidTopicError,
+    MessageSizeTooLargeError,
+    RecordListTooLargeError,
+    TopicAuthorizationFailedError,
+)
+
+#: aiokafka raises these both for a missing topic and for a cluster that is down.
+_AMBIGUOUS: Final = (UnknownTopicOrPartitionError, KafkaTimeoutError, TimeoutError)
 
 
 class Kafka(AsyncTarget):
@@ -53,12 +79,37 @@ class Kafka(AsyncTarget):
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, and wait until all in-sync replicas have them."""
         producer = await self._producers.get()
-        errors = await send_concurrently(partial(self._send, producer), events, self._seconds)
-        if any(error is not None for error in errors):
-            # A failed batch leaves a gap in an idempotent producer's sequence numbers, after
-            # which the broker rejects everything that it sends to that partition.
+        unacknowledged: set[str] = set()
+        send = partial(self._send, producer, unacknowledged)
+        errors = await send_concurrently(send, events, self._seconds)
+        await self._blame_topics(events, errors)
+        # A failed batch leaves a gap in an idempotent producer's sequence numbers, after which
+        # the broker rejects everything that it sends to that partition. An event that was refused
+        # before it joined a batch is no reason to take the producer away from other chunks.
+        if unacknowledged or any(error and fault_of(error) is None for error in errors):
             await self._producers.discard(producer)
         return errors
+
+    async def _blame_topics(
+        self, events: Sequence[Event], errors: Sequence[BaseException | None]
+    ) -> None:
+        """Keep the errors of one topic or event from counting against the target's breaker."""
+        is_unclear = any(isinstance(error, _AMBIGUOUS) for error in errors)
+        topics = await self._list_topics() if is_unclear else None
+        for event, error in zip(events, errors, strict=True):
+            is_missing = topics is not None and event.address not in topics
+            if error is not None and (is_missing or isinstance(error, _REFUSALS)):
+                blame(error, Fault.EVENT)
+
+    async def _list_topics(self) -> set[str] | None:
+        """Return the cluster's topics, or None if it doesn't respond."""
+        try:
+            async with asyncio.timeout(min(self._seconds, _LISTING_SECONDS)):
+                producer = await self._producers.get()
+                cluster = await producer.client.fetch_all_metadata()
+        except (KafkaError, OSError):
+            return None
+        return set(cluster.topics())
 
     async def _lifespan(self) -> AsyncGenerator[AIOKafkaProducer, None]:
         producer = AIOKafkaProducer(**self._options)
@@ -69,13 +120,18 @@ class Kafka(AsyncTarget):
         finally:
             await _stop(producer)
 
-    async def _send(self, producer: AIOKafkaProducer, event: Event) -> None:
-        await producer.send_and_wait(
+    async def _send(
+        self, producer: AIOKafkaProducer, unacknowledged: set[str], event: Event
+    ) -> None:
+        acknowledgment = await producer.send(
             event.address,
             event.as_json().encode(),
             key=None if event.key is None else event.key.encode(),
             headers=[("content-type", CONTENT_TYPE.encode()), ("ce_id", event.id.encode())],
         )
+        unacknowledged.add(event.id)
+        await acknowledgment
+        unacknowledged.discard(event.id)
 
 
 async def _stop(producer: AIOKafkaProducer) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from typing import Any
 from uuid import UUID
 
 from django.utils import timezone
 
+from ..definitions.arguments.payloads import encode
 from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
 from ..parsing import from_numpy
@@ -15,7 +18,7 @@ from ..producer.enqueueing import enqueue_one
 from ..producer.guards.mistakes import sync_only
 from ..producer.handles.enqueued import EnqueuedJob
 from ..producer.jobs import PreparedJob
-from ..states import FOR_CUSTOMER, MAX_AGE
+from ..states import FOR_CUSTOMER, MAX_AGE, URL_DIGEST
 from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, get_target
 
@@ -77,7 +80,10 @@ def new_event(
         raise InvalidOption(f"Cannot publish {event_type!r} to {to!r}: {error}") from None
     job = asend_events if isinstance(target, AsyncTarget) else send_events
     host, age = target.host_of(where), target.max_event_age
-    marks = {MAX_AGE: age and age.total_seconds(), FOR_CUSTOMER: target._is_customer(host)}  # noqa: SLF001
+    marks = {
+        MAX_AGE: age and age.total_seconds(),
+        FOR_CUSTOMER: target._is_customer(host),  # noqa: SLF001
+    }
     request = job.using(
         queue=target.queue,
         max_attempts=target.max_attempts,
@@ -86,7 +92,7 @@ def new_event(
         meta={HAS_UID: True} | {name: mark for name, mark in marks.items() if mark},
         group=None if key is None else _group_of(to, key, target._other_host(host)),  # noqa: SLF001
     )
-    return request.prepare(
+    event = request.prepare(
         target=to,
         host=host,
         address=where,
@@ -95,6 +101,14 @@ def new_event(
         key=_as_text(key),
         data=data,
     )
+    digest = target._url_digest(where)  # noqa: SLF001
+    return _with_digest(event, digest) if digest else event
+
+
+def _with_digest(event: PreparedJob, digest: str) -> PreparedJob:
+    # Not through using(meta=...): only jobs with equal values there share a chunk.
+    meta = json.loads(event.row.meta or "{}") | {URL_DIGEST: digest}
+    return replace(event, row=replace(event.row, meta=encode(meta)))
 
 
 def _as_text(key: object) -> object:

@@ -79,6 +79,9 @@ class _Target(ABC):
     def _is_customer(self, host: str | None) -> bool:
         return False
 
+    def _url_digest(self, address: str) -> str | None:
+        return None
+
 
 class Target(_Target):
     """A system that receives events. Must be thread-safe."""

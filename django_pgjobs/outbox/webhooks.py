@@ -14,10 +14,14 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import urllib3
+from django.utils.crypto import salted_hmac
 
 from ..conf import get_settings
+from ..conf.defaults import defaults_of
+from ..definitions.attempts.faults import blame
 from ..outcomes import Cancel, Retry
-from ..parsing import Duration, parse_retry_after
+from ..parsing import Duration, parse_boolean, parse_retry_after
+from ..states import Fault
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
 from .http_requests import HOOKS, Request, new_pools
@@ -33,7 +37,7 @@ _SUCCESS: Final = 2
 #: The status codes for which Retry-After is honored.
 _LATER: Final = (429, 503)
 
-#: The status codes that count against a host. Any other is about one URL or one event.
+#: The status codes that count against a breaker. With any other, the event uses its attempts.
 _SERVER_ERROR: Final = 500
 _OVERLOADED: Final = (408, 429)
 _UNAUTHORIZED: Final = (401, 403)
@@ -59,6 +63,9 @@ class Webhooks(Target):
             with the new secret first. Override ``secrets_of`` for a secret per receiver.
         allow_private: Whether to allow private and loopback IP addresses.
         timeout: Seconds from the start of a request until the end of the response's headers.
+        for_customers: Whether the receivers are customers', whose faults send no alerts. With
+            ``DEFAULTS`` of "0.8" or later, or with ``WEBHOOK_MAX_EVENT_AGE``, the default is that
+            they are, except on the host of ``ADDRESS``. Otherwise it is False.
 
     Raises:
         ValueError: A secret is malformed or empty, or the timeout is not a positive number.
@@ -73,10 +80,12 @@ class Webhooks(Target):
         secret: str | Sequence[str] = (),
         allow_private: bool = False,
         timeout: Duration = DEFAULT_SECONDS,
+        for_customers: bool | None = None,
     ) -> None:
         super().__init__(name)
         HOOKS.require()
         self.max_event_age = get_settings().webhook_max_event_age
+        self._for_customers = _parse_for_customers(for_customers)
         self._secrets = [secret] if isinstance(secret, str) else list(secret)
         keys = [_key_of(one) for one in self._secrets]
         if any(len(key) < _SHORTEST_SECRET_BYTES for key in keys):
@@ -114,7 +123,16 @@ class Webhooks(Target):
         return urlsplit(address).hostname
 
     def _is_customer(self, host: str | None) -> bool:
+        if self._for_customers is not None:
+            return self._for_customers
         return self._other_host(host) is not None
+
+    def _url_digest(self, address: str) -> str | None:
+        if not get_settings().webhook_breaker_per_url:
+            return None
+        # Keyed, because breakers' names are in logs and metrics, and a password can be guessed.
+        digest = salted_hmac("django_pgjobs.outbox", ascii(address), algorithm="sha256")
+        return digest.hexdigest()[:12]
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, each with its own deadline."""
@@ -133,6 +151,7 @@ class Webhooks(Target):
                 try:
                     running[index] = self._start(events[index], changed)
                 except Exception as error:
+                    blame(error, Fault.SITE)
                     errors[index] = error
             elif running:
                 changed.wait(min(one.ends_at for one in running.values()) - monotonic())
@@ -156,6 +175,7 @@ class Webhooks(Target):
             try:
                 self.on_gone(event)
             except Exception as failure:
+                blame(failure, Fault.SITE)
                 return failure
         return error
 
@@ -170,6 +190,18 @@ class Webhooks(Target):
         if signatures:
             headers["webhook-signature"] = " ".join(f"v1,{one}" for one in signatures)
         return headers
+
+
+def _parse_for_customers(option: object) -> bool | None:
+    """Return whether the receivers are customers', or None if that depends on their host."""
+    if option not in (None, ""):
+        try:
+            return parse_boolean(option)
+        except ValueError:
+            raise ValueError(f"FOR_CUSTOMERS must be True or False, not {option!r}.") from None
+    settings = get_settings()
+    has_recent_defaults = "webhook_max_event_age" in defaults_of(settings.defaults)
+    return None if has_recent_defaults or settings.webhook_max_event_age else False
 
 
 def _next_of(waiting: list[int], running: list[int], servers: list[str]) -> int | None:
@@ -191,6 +223,8 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     pause = _pause_of(response) if response.status in _LATER else None
     is_outage = response.status >= _SERVER_ERROR or response.status in _OVERLOADED + _UNAUTHORIZED
     error = Retry(message, delay=pause) if pause else refusal(message, is_outage=is_outage)
+    if response.status in _UNAUTHORIZED:
+        blame(error, Fault.URL)
     # Each status code gets its own fingerprint.
     vars(error)["status_code"] = response.status
     return error

@@ -19,6 +19,9 @@ GROUP: Final = "group "
 #: Followed by the name of the circuit breaker and, if it has keys, ``/KEY``.
 BREAKER: Final = "breaker "
 
+#: The name of a webhook URL's breaker is that of its host's, this, the URL's digest, and a quote.
+URL_KEY: Final = ',"url '
+
 #: Followed by the name of a paused job.
 PAUSE: Final = "job-pause "
 
@@ -51,6 +54,16 @@ def split_gate(gate: str) -> tuple[str, str]:
     """Return the prefix of a gate, and what follows it."""
     kind, space, subject = gate.partition(" ")
     return kind + space, subject
+
+
+def url_breaker_of(host_breaker: str, digest: str) -> str:
+    """Return the name of a webhook URL's breaker."""
+    return f'{host_breaker}{URL_KEY}{digest}"'
+
+
+def host_breaker_of(name: str) -> str:
+    """Return the name of the host's breaker for that of a URL's. Any other name is unchanged."""
+    return name.partition(URL_KEY)[0]
 
 
 def gate_label(name: str | None) -> str:

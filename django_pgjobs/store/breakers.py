@@ -81,12 +81,14 @@ class WatchedJob:
         is_watched: whether its key has failed recently.
         is_held: whether it must be blocked.
         is_probing_all: whether it is a probe of the declared breaker, which blocks all keys.
+        is_open: whether its key's breaker is not closed, even if the job is a probe.
     """
 
     id: JobId
     is_watched: bool
     is_held: bool
     is_probing_all: bool
+    is_open: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,6 +156,12 @@ def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[st
     """Make probes pending; return their queues."""
     params = {"breaker": breaker, "limit": limit}
     return fetch_values(connection, "breakers/release_probes", params)
+
+
+def release_url_probes(connection: Executor, *, breaker: str, limit: int) -> list[str]:
+    """Like ``release_probes``, for a host whose webhook URLs have their own breakers."""
+    params = {"breaker": breaker, "limit": limit}
+    return fetch_values(connection, "breakers/release_url_probes", params)
 
 
 def release_held_jobs(connection: Executor, *, breaker: str, limit: int) -> list[str]:

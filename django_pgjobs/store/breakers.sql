@@ -212,18 +212,7 @@ RETURNING breakers.probes
 -- Index   jobs_active_held_by
 WITH picked AS MATERIALIZED (
     SELECT jobs_active.ctid
-    FROM jobs_active
-    WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
-        AND NOT @has_expired(jobs_active, clock_timestamp())
-        AND jobs_active.queue_name <> ALL (
-            ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
-        )
-        AND jobs_active.tenant_id <> ALL (
-            ARRAY(SELECT tenant_config.tenant_id FROM tenant_config WHERE tenant_config.max_concurrent_jobs = 0)
-        )
-    ORDER BY jobs_active.max_attempts = 1,
-        jobs_active.claims,
-        jobs_active.id
+    @next_probes()
     LIMIT %(limit)s::integer
     FOR NO KEY UPDATE SKIP LOCKED
 )
@@ -231,6 +220,53 @@ UPDATE jobs_active
 SET @unblock(),
     is_probe = true
 WHERE jobs_active.ctid = ANY (ARRAY(SELECT picked.ctid FROM picked))
+    AND jobs_active.locked_at IS NULL
+RETURNING jobs_active.queue_name
+
+
+-- breakers/release_url_probes: like release_probes, for a host whose webhook URLs have their own breakers.
+--
+-- breaker  text
+-- limit    int   at least 1
+--
+-- The URL that has gone longest without a failure comes first. Otherwise each waiting event of a broken URL
+-- would keep a host that has recovered blocked for another cooldown.
+--
+-- Returns `queue_name` of each.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_held_by, jobs_active_pkey
+WITH urls AS MATERIALIZED (
+    SELECT concat(@BREAKER_GATE, %(breaker)s::text, @url_key() || (held.meta ->> 'url_digest') || '"') AS subject,
+        (array_agg(held.id ORDER BY held.claims, held.id))[1] AS job_id,
+        bool_or(held.meta ? 'own_error') AS has_own_error
+    FROM (
+        SELECT jobs_active.id, jobs_active.claims, jobs_active.meta
+        @next_probes()
+        LIMIT (SELECT 10000)
+    ) AS held
+    GROUP BY 1
+),
+chosen AS MATERIALIZED (
+    SELECT urls.job_id
+    FROM urls
+    ORDER BY urls.has_own_error,
+        (
+            SELECT max(outcome_counts.counted_at)
+            FROM outcome_counts
+            WHERE outcome_counts.subject = urls.subject
+                AND outcome_counts.failures > 0
+        ) NULLS FIRST,
+        urls.job_id
+    LIMIT %(limit)s::integer
+)
+UPDATE jobs_active
+SET @unblock(),
+    is_probe = true
+WHERE jobs_active.id = ANY (ARRAY(
+        SELECT locked.id
+        FROM chosen
+        CROSS JOIN LATERAL @try_lock_if(chosen.job_id, (jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text) IS TRUE) AS locked
+    ))
     AND jobs_active.locked_at IS NULL
 RETURNING jobs_active.queue_name
 
@@ -279,8 +315,8 @@ RETURNING outcome_counts.subject
 -- operator opens it for all keys.
 --
 -- Returns a row for each job whose key has a row or whose declared breaker is not closed: `id`, `is_watched`
--- (its key has a row), `is_held` (a breaker is not closed and the job is not a probe, so it may not start)
--- and `is_probing_all` (it is a probe of the declared breaker).
+-- (its key has a row), `is_held` (a breaker is not closed and the job is not a probe, so it may not start),
+-- `is_probing_all` (it is a probe of the declared breaker) and `is_open` (its key's breaker is not closed).
 -- Index   jobs_active_pkey
 SELECT given.id,
     keyed.name IS NOT NULL AS is_watched,
@@ -290,7 +326,8 @@ SELECT given.id,
             (SELECT jobs_active.is_probe FROM jobs_active WHERE jobs_active.id = given.id),
             false
         ) AS is_held,
-    parent.name IS NOT NULL AS is_probing_all
+    parent.name IS NOT NULL AS is_probing_all,
+    coalesce(keyed.state <> 'closed', false) AS is_open
 FROM unnest(%(ids)s::bigint[], %(breakers)s::text[], %(declared)s::text[]) AS given (id, breaker, declared)
 LEFT JOIN breakers AS keyed ON keyed.name = given.breaker
 LEFT JOIN breakers AS parent ON parent.name = given.declared
@@ -304,7 +341,7 @@ WHERE keyed.name IS NOT NULL
 -- names     text[]  the breakers with their keys, ascending, so that two sessions cannot deadlock
 -- declared  text[]  one per name: the breaker as the code declares it
 -- most      int     the maximum number of watched keys per breaker. Further keys are not watched until
---                   maintenance deletes others
+--                   maintenance deletes others. Webhook URLs are counted apart, so that they leave room for hosts
 --
 -- A key that never fails has no row and costs nothing.
 --
@@ -317,7 +354,12 @@ SELECT given.name,
     @breaker_options(breakers)
 FROM unnest(%(names)s::text[], %(declared)s::text[]) AS given (name, declared)
 JOIN breakers ON breakers.name = given.declared
-WHERE (SELECT count(*) FROM breakers AS watched WHERE watched.keyed_by = given.declared) < %(most)s::integer
+WHERE (
+    SELECT count(*)
+    FROM breakers AS watched
+    WHERE watched.keyed_by = given.declared
+        AND (strpos(watched.name, @url_key()) > 0) = (strpos(given.name, @url_key()) > 0)
+) < %(most)s::integer
 ORDER BY given.name
 ON CONFLICT (name) DO NOTHING
 RETURNING name

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from itertools import starmap
 from typing import Any, ClassVar
 
-from ..states import JobStatus, Outcome
+from ..states import Fault, JobStatus, Outcome
 from .administer import Cause, cancel_jobs
 from .connections.placeholders import bigints
 from .enqueue import NewJob, params_of
@@ -66,7 +66,8 @@ class Ending:
             continues the same work, so its rate limits don't charge it again.
         successful_calls: How many parts of the attempt count as successes for its breaker.
         retries_call: Such a part has failed, and the snooze is its backoff. That is no suspension.
-        is_refusal: The service works, but refused this call. Its breaker counts a success.
+        fault: What the outbox has blamed the failure on.
+        is_own_error: Whether a customer's webhook failed because of the site. None for no change.
         exhausted_gate: A limit under which no job may start for the time ``exhausted_for``.
     """
 
@@ -92,9 +93,15 @@ class Ending:
     is_suspension: bool = False
     successful_calls: int = 0
     retries_call: bool = False
-    is_refusal: bool = False
+    fault: Fault | None = None
+    is_own_error: bool | None = None
     exhausted_gate: str | None = None
     exhausted_for: timedelta | None = None
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether the service works, but refused this call. Its breaker counts a success."""
+        return self.fault is Fault.EVENT
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,6 +313,7 @@ def end_attempts(
     }
     # First, because only the next runs of an unfinished job can be found.
     cancelled = _cancel_next_runs(connection, endings, worker_id)
+    mark_own_errors(connection, endings, worker_id=worker_id)
     ended = fetch_rows(connection, "finish/end_attempts", params, EndedJob)
     mark_retries(connection, [job.id for job in ended])
     for job in ended:
@@ -324,6 +332,20 @@ def _cancel_next_runs(
             next_runs = list(find_next_runs(connection, [lease.id]))
             cancelled[lease.id] = cancel_missed_runs(connection, lease.id, next_runs)
     return cancelled
+
+
+def mark_own_errors(
+    connection: Executor, endings: Sequence[Ending], *, worker_id: WorkerId
+) -> None:
+    """Record which customers' webhooks have failed because of the site, before they may die."""
+    marks = {
+        (ending.id, ending.fence_token): ending.is_own_error
+        for ending in endings
+        if ending.is_own_error is not None
+    }
+    if marks:
+        params = fence_params(marks, worker_id) | {"own_errors": list(marks.values())}
+        execute(connection, "finish/mark_own_errors", params)
 
 
 def _or(value: timedelta | None, default: timedelta) -> timedelta:

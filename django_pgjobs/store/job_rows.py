@@ -164,6 +164,16 @@ class Firing:
 
 
 @dataclass(slots=True)
+class UrlBreaker:
+    """The circuit breaker of a webhook's URL, as of the claim. Half-open counts as open."""
+
+    name: str
+    is_watched: bool = False
+    is_open: bool = False
+    is_host_open: bool = False
+
+
+@dataclass(slots=True)
 class ClaimedJob:
     """A job that a worker has claimed. ``payload`` and ``meta`` are JSON text.
 
@@ -179,6 +189,7 @@ class ClaimedJob:
         is_watched: The keyed breaker counts successes too, not only failures.
         shard: The alias of its database, if the project has shards.
         is_probing_all: Its outcome also counts for the breaker without the key.
+        url_breaker: A webhook's second breaker, if its URL has one. ``breaker`` is its host's.
     """
 
     id: JobId
@@ -208,3 +219,4 @@ class ClaimedJob:
     is_watched: bool = False
     shard: str | None = None
     is_probing_all: bool = False
+    url_breaker: UrlBreaker | None = None

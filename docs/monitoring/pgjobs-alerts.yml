@@ -42,14 +42,19 @@ groups:
       - alert: JobsDie
         # increase() misses a job that dies while the instance changes or scrapes fail, and the first dead job, with
         # which a series appears. A series is only new if the database was being scraped before and didn't have it.
+        # Outbox events count only if the health check reports failures, which it doesn't for customers' receivers.
         expr: >
-          increase(pgjobs_dead_jobs_total[15m]) > 0
+          (increase(pgjobs_dead_jobs_total[15m]) > 0
           or pgjobs_dead_jobs_total > on (job, shard, queue, job_name) group_left ()
             max by (job, shard, queue, job_name) (last_over_time(pgjobs_dead_jobs_total[1d] offset 15m))
           or (
             pgjobs_dead_jobs_total
             unless on (job, shard, queue, job_name) last_over_time(pgjobs_dead_jobs_total[1d] offset 15m)
             and on (job, shard) max_over_time(pgjobs_up[1d] offset 15m) == 1
+          ))
+          unless (
+            pgjobs_dead_jobs_total{job_name="django_pgjobs.outbox.send"}
+            unless on (job, shard) pgjobs_problem{kind=~"dead_jobs|failing|breaker"}
           )
         labels:
           severity: page

@@ -2,6 +2,22 @@
 rule_files: [../../docs/monitoring/pgjobs-alerts.yml]
 evaluation_interval: 1m
 tests:
+  - name: dead webhooks, first a customer's fault and then the site's
+    interval: 1m
+    input_series:
+      - series: pgjobs_dead_jobs_total{queue="default", job_name="django_pgjobs.outbox.send"}
+        values: 0+1x30
+      - series: pgjobs_problem{kind="dead_jobs"}
+        values: _x20 1x10
+    alert_rule_test:
+      - {eval_time: 15m, alertname: JobsDie, exp_alerts: []}
+      - eval_time: 25m
+        alertname: JobsDie
+        exp_alerts:
+          - exp_labels: {severity: page, queue: default, job_name: django_pgjobs.outbox.send}
+            exp_annotations:
+              summary: One or more django_pgjobs.outbox.send jobs failed permanently in the last 15 minutes.
+
   - name: the first dead job, and a paused queue
     interval: 1m
     input_series:

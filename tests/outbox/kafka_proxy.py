@@ -11,6 +11,7 @@ from threading import Thread
 from tools.machine import LOOPBACK
 
 _PRODUCE = 0
+_UNKNOWN_TOPIC = 3
 _OUT_OF_ORDER = 45
 
 
@@ -19,6 +20,9 @@ class KafkaProxy(ThreadingTCPServer):
 
     Attributes:
         error: the code with which to refuse batches, or None.
+        missing: a topic that the metadata reports as unknown, or None.
+        forbidden: one that it reports as not authorized.
+        fatal: a topic. From the first request about it, the cluster is down.
     """
 
     NOT_ENOUGH_REPLICAS = 19
@@ -31,6 +35,10 @@ class KafkaProxy(ThreadingTCPServer):
         self.broker_port = int(broker.rpartition(":")[2])
         self.address = f"{LOOPBACK}:{self.server_address[1]}"
         self.error = None
+        self.missing = None
+        self.forbidden = None
+        self.fatal = None
+        self.is_down = False
         self._sequences = {}
 
     def __enter__(self):
@@ -66,6 +74,14 @@ class KafkaProxy(ThreadingTCPServer):
         )
         return response.replace(theirs, ours)
 
+    def with_topic_errors(self, response):
+        """Return a response with errors for topics. In metadata, the code precedes the name."""
+        for topic, code in ((self.missing, _UNKNOWN_TOPIC), (self.forbidden, self.NOT_AUTHORIZED)):
+            if topic:
+                name = len(topic).to_bytes(2) + topic
+                response = response.replace(bytes(2) + name, code.to_bytes(2) + name)
+        return response
+
 
 class _Handler(StreamRequestHandler):
     def handle(self):
@@ -75,10 +91,15 @@ class _Handler(StreamRequestHandler):
             broker.makefile("rb") as responses,
         ):
             while request := _read(self.rfile):
+                if self.server.fatal and self.server.fatal in request:
+                    self.server.is_down = True
+                if self.server.is_down:
+                    return
                 response = self.server.refusal_of(request)
                 if response is None:
                     broker.sendall(_framed(request))
                     response = self.server.as_broker(_read(responses))
+                    response = self.server.with_topic_errors(response)
                 self.wfile.write(_framed(response))
 
 

@@ -14,7 +14,7 @@ from django_pgjobs.administration.operations.cloning import options_of_copy
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, Breaker, CompletedJob
-from django_pgjobs.observability.status.health import read_problems_of_tenants, read_symptoms
+from django_pgjobs.observability.status.health import read_problems_of_tenants
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
@@ -23,7 +23,7 @@ from django_pgjobs.store.redrives import redrive_jobs
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop
-from tests.outbox.webhooks import configure, receiver, start_receiver
+from tests.outbox.webhooks import configure, problems, receiver, send, start_receiver, wait
 
 __all__ = ["configure", "receiver", "start_receiver"]
 
@@ -34,29 +34,12 @@ SHELF = {"BACKEND": "tests.outbox.targets.Shelf"}
 WEBHOOKS = {"BACKEND": "django_pgjobs.outbox.webhooks.Webhooks"}
 
 
-def send(url, count=1, **options):
-    return [publish("placed", {}, to="customers", address=url, **options) for _ in range(count)]
-
-
-def wait(*durations):
-    for duration in durations:
-        advance(duration)
-        run_jobs(raise_errors=False)
-
-
-def problems():
-    """Return the kinds of problems, other than that a test has no processes."""
-    found = read_symptoms(wrapper.connection, get_settings()).causes
-    kinds = {one.kind for cause in found for one in (cause, *cause.consequences)}
-    return kinds - {Kind.MAINTENANCE, Kind.NO_WORKERS, Kind.OVERDUE_JOBS, Kind.PARTITIONS}
-
-
 @pytest.mark.parametrize("retries_expire", [True, False])
 @pytest.mark.parametrize("status", [401, 503])
 def test_events_die_on_time_whatever_holds_them(
     configure, settings, receiver, status, retries_expire
 ):
-    configure(MAX_ATTEMPTS=100, MAX_EVENT_AGE="3 days")
+    configure(MAX_ATTEMPTS=100, MAX_EVENT_AGE="3 days", FOR_CUSTOMERS=True)
     settings.PGJOBS = {**settings.PGJOBS, "RETRY_AFTER_EXPIRY": not retries_expire}
     events = send(receiver.url(status), 6) + send(receiver.url(status), 2, key="a")
     wait("1s", "71h")
@@ -192,9 +175,12 @@ def test_an_event_knows_its_tenant_but_does_not_send_it(settings):
     ],
 )
 @pytest.mark.parametrize("is_own", [False, True])
-def test_only_the_sites_own_receiver_is_a_problem(configure, receiver, status, kinds, is_own):
+def test_only_the_sites_own_receiver_is_a_problem(
+    configure, settings, receiver, *, status, kinds, is_own
+):
     url, attempts = receiver.url(status), 1 if Kind.DEAD_JOBS in kinds else 100
     configure(MAX_ATTEMPTS=attempts, ADDRESS=url if is_own else "https://own.invalid/")
+    settings.PGJOBS = {"DEFAULTS": "0.8", **settings.PGJOBS}
     send(url, 6, tenant=7)
     send(url, 2, tenant=7, key="a")
 
@@ -211,7 +197,7 @@ def open_breaker(key, *, since="1 hour"):
 
 
 def test_three_receivers_that_went_down_since_the_last_delivery_are_a_problem(configure, receiver):
-    configure()
+    configure(FOR_CUSTOMERS=True)
     send(receiver.url(200))
     wait("1s", "2h")
     for host in "ab":

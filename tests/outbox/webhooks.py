@@ -7,10 +7,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Event, Thread
 
 import pytest
+from django.db import connection as wrapper
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.outbox import new_event
-from django_pgjobs.testing import run_jobs
+from django_pgjobs.conf import get_settings
+from django_pgjobs.observability.status.health import read_symptoms
+from django_pgjobs.observability.status.problems import Kind
+from django_pgjobs.outbox import new_event, publish
+from django_pgjobs.testing import advance, run_jobs
 from tests.fix_workers import PATIENCE
 
 #: What a receiver sends before it trickles a response that never ends.
@@ -33,6 +37,8 @@ class Receiver(ThreadingHTTPServer):
         self.requests = []
         self.clients = set()
         self.retry_after = "120"
+        #: The status of every response, whatever its path.
+        self.outage = None
         self.has_lost_client = Event()
         self.is_open = Event()
 
@@ -47,7 +53,7 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"]))
         self.server.requests.append((dict(self.headers), body))
         self.server.clients.add(self.client_address)
-        path = self.path.strip("/")
+        path = self.server.outage or self.path.partition("?")[0].strip("/")
         if path in TRICKLES:
             self.trickle(TRICKLES[path])
             return
@@ -109,3 +115,20 @@ def deliver(*urls):
     )
     run_jobs(raise_errors=False)
     return jobs
+
+
+def send(url, count=1, **options):
+    return [publish("placed", {}, to="customers", address=url, **options) for _ in range(count)]
+
+
+def wait(*durations):
+    for duration in durations:
+        advance(duration)
+        run_jobs(raise_errors=False)
+
+
+def problems():
+    """Return the kinds of problems, other than that a test has no processes."""
+    found = read_symptoms(wrapper.connection, get_settings()).causes
+    kinds = {one.kind for cause in found for one in (cause, *cause.consequences)}
+    return kinds - {Kind.MAINTENANCE, Kind.NO_WORKERS, Kind.OVERDUE_JOBS, Kind.PARTITIONS}

@@ -47,6 +47,7 @@ from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
 from .pauses import describe_pauses
+from .webhooks import read_dead_webhooks
 
 Shown = tuple[Problem, Fix | None]
 
@@ -112,7 +113,8 @@ def _overview_of_shards(request: HttpRequest, shown: str | None) -> dict[str, An
         is_healthy=all(page["is_healthy"] for page in pages.values()),
     )
     redrives = [one for page in pages.values() for one in page["redrives"]]
-    of_all = {"problems": problems, "redrives": redrives, "title": title}
+    webhooks = [notice for page in pages.values() for notice in page["webhooks"]]
+    of_all = {"problems": problems, "redrives": redrives, "webhooks": webhooks, "title": title}
     return pages.get(shown or "", {"request": request}) | of_all
 
 
@@ -154,6 +156,7 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         "is_standby": is_standby,
         "problems": shown,
         "redrives": redrives,
+        "webhooks": read_dead_webhooks(request) if health else [],
         "timed_out": found is None,
         "is_healthy": is_healthy,
         "title": _title_of(len(shown), timed_out=found is None, is_healthy=is_healthy),

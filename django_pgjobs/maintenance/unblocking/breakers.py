@@ -12,6 +12,7 @@ from psycopg import errors
 
 from ...conf import get_settings
 from ...definitions.gates.breakers import due_change
+from ...schema.gate_names import URL_KEY, host_breaker_of
 from ...store.breakers import (
     BreakerChange,
     change_breaker,
@@ -21,6 +22,7 @@ from ...store.breakers import (
     read_breakers,
     release_held_jobs,
     release_probes,
+    release_url_probes,
     start_probes,
 )
 from ...store.enqueue import wake_workers
@@ -62,6 +64,7 @@ class BreakerKeeper:
     ) -> list[int]:
         """Unblock jobs of the breakers that are not open; return the count for each."""
         released = []
+        hosts = {host_breaker_of(name) for name in states if URL_KEY in name}
         for name in list_holders(connection):
             # An unknown breaker is no longer declared, so no job should wait for it.
             match states.get(name, "closed"):
@@ -69,9 +72,8 @@ class BreakerKeeper:
                     queues = release_held_jobs(connection, breaker=name, limit=batch_size)
                 case "half_open":
                     probes = start_probes(connection, name=name)
-                    queues = (
-                        release_probes(connection, breaker=name, limit=probes) if probes else []
-                    )
+                    release = release_url_probes if name in hosts else release_probes
+                    queues = release(connection, breaker=name, limit=probes) if probes else []
                 case _:
                     continue
             self._wake(connection, queues)

@@ -17,7 +17,7 @@ from ...definitions.attempts.errors import was_refused
 from ...definitions.attempts.lifecycle import TIME_LIMIT
 from ...definitions.registry import registry
 from ...exceptions import UnknownJob
-from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT
+from ...schema.gate_names import BATCH, BREAKER, JOB, LIMIT, host_breaker_of
 from ...states import EVENT_JOBS, JobStatus
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
@@ -54,7 +54,7 @@ _STREAK: Final = 5
 _LONG_STREAK: Final = 100
 _STREAK_FOR: Final = timedelta(minutes=1)
 
-#: If this many receivers have gone down since the last delivery, the fault is probably the site's.
+#: If this many hosts have gone down since the last delivery, the fault is probably the site's.
 _RECEIVERS: Final = 3
 
 
@@ -124,12 +124,18 @@ def read_backlog(
 
 def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:
     outbox = (job := registry.find(EVENT_JOBS[0])) and job.breaker
-    down = [one for one in breakers if outbox and outbox._is_customer(one.name)]  # noqa: SLF001
-    if ages := sorted(one.changed_for for one in down)[_RECEIVERS - 1 :]:
+    hosts: dict[str, timedelta] = {}
+    excused = set()
+    for breaker in breakers:
+        host = host_breaker_of(breaker.name)
+        if outbox and outbox._is_customer(host):  # noqa: SLF001
+            hosts[host] = min(breaker.changed_for, hosts.get(host, timedelta.max))
+            excused.add(BREAKER + breaker.name)
+    if ages := sorted(hosts.values())[_RECEIVERS - 1 :]:
         within = min(ages[0], USUAL_WITHIN)
         if not read_usual_times(connection, EVENT_JOBS[:1], most=ROWS_AT_MOST, within=within):
             return set()
-    return {BREAKER + one.name for one in down}
+    return excused
 
 
 def read_blocked(

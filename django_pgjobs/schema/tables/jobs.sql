@@ -14,6 +14,8 @@
 -- | `reruns` | How often in a row the job has enqueued itself through `save()`, and for which time. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
+-- | `own_error` | It is a customer's webhook, and the site is to blame for its latest failure. |
+-- | `url_digest` | It is a webhook, and this names the circuit breaker of its URL. |
 -- | `expiring_claim` | The retry after this claim must start by `expires_at`. |
 -- | `prepaid` | It continues work that its rate limits have counted. |
 -- | `provisional_attempts` | Its `max_attempts` gives way to a declaration of 1 when it starts. |

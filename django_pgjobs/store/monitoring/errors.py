@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from ..execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
 from .server import read_now
 
 #: Each group's attempts are counted up to this number.
@@ -115,6 +115,12 @@ def list_dead_jobs(
         "limit": limit,
     }
     return fetch_rows(connection, "observe/list_dead_jobs", params, DeadJobs)
+
+
+def count_dead_webhooks(connection: Executor, *, within: timedelta, most: int) -> int:
+    """Count the customers' webhooks that ``list_dead_jobs`` leaves out."""
+    params = {"since": read_now(connection) - within, "most": most}
+    return int(fetch_value(connection, "observe/count_dead_webhooks", params))
 
 
 def list_refused_jobs(

@@ -57,6 +57,21 @@ ORDER BY count(*) DESC,
 LIMIT %(limit)s::integer
 
 
+-- observe/count_dead_webhooks: count the customers' webhooks that list_dead_jobs leaves out.
+--
+-- since  timestamptz  only jobs that died after this time
+-- most   int          count only this many
+--
+-- Returns one row with the `count`.
+-- Index   jobs_completed_unsuccessful, in every partition
+SELECT dead.count
+FROM @count_up_to(
+    %(most)s::integer,
+    jobs_completed,
+    jobs_completed.status = 'dead' AND jobs_completed.completed_at > %(since)s::timestamptz AND @is_customers_fault(jobs_completed)
+) AS dead
+
+
 -- observe/list_refused_jobs: count, by name, the unfinished jobs that workers requeued because they can't run them.
 --
 -- fingerprint  text         how the fingerprints of such attempts start

@@ -45,6 +45,7 @@ from ...store.replacement import find_superseded
 from ..debounce import update_outdated
 from ..declarations import Declarations
 from ..unblocker import StrayFinder, Unblocker, gate_arguments
+from ..webhooks import find_url_breaker
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -206,12 +207,16 @@ class Admission:
             if definition and definition.breaker and not job.refused_by:
                 arguments = gate_arguments(definition, job)
                 job.breaker = names[job.id] = definition.breaker.name_for(job.tenant_id, arguments)
+                job.url_breaker = find_url_breaker(job)
                 guarded[job.id], declared[job.id] = job, definition.breaker.name
         for watched in check_breakers(connection, names, declared) if guarded else ():
             job = guarded[watched.id]
             job.is_watched, job.is_probing_all = watched.is_watched, watched.is_probing_all
             if watched.is_held:
                 job.refused_by = f"{BREAKER}{job.breaker}"
+            if job.url_breaker:
+                job.url_breaker.is_host_open = watched.is_open
+        _check_url_breakers(connection, guarded, declared)
 
     def _note_missing(self, jobs: Sequence[ClaimedJob], refusals: Mapping[JobId, Refusal]) -> None:
         """Redeclare limits that have no row, and leave their jobs to the maintenance process.
@@ -265,6 +270,20 @@ def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:
         gates.setdefault(entry.id, []).append(entry.gate)
     for job in jobs:
         job.gates = gates.get(job.id, [])
+
+
+def _check_url_breakers(
+    connection: Connection, jobs: Mapping[JobId, ClaimedJob], declared: Mapping[JobId, str]
+) -> None:
+    """Block webhooks at their URL's breaker rather than their host's, which they can't probe."""
+    urls = {job.id: job.url_breaker for job in jobs.values() if job.url_breaker}
+    names = {job_id: url.name for job_id, url in urls.items()}
+    for watched in check_breakers(connection, names, declared) if urls else ():
+        url = urls[watched.id]
+        url.is_watched = watched.is_watched
+        url.is_open = watched.is_open
+        if watched.is_held:
+            jobs[watched.id].refused_by = f"{BREAKER}{url.name}"
 
 
 def _refuse_superseded(connection: Connection, jobs: Sequence[ClaimedJob]) -> None:

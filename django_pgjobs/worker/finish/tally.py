@@ -19,7 +19,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
 from ...schema.gate_names import BREAKER
-from ...states import Outcome
+from ...states import Fault, Outcome
 from ...store.breakers import (
     Outcomes,
     change_breaker,
@@ -31,6 +31,7 @@ from ...store.breakers import (
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending
+from ..webhooks import FailingUrls, with_blame
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -73,6 +74,7 @@ class Tally:
         self._declare_at = 0.0
         self._counts: defaultdict[str, _Count] = defaultdict(_Count)
         self._totals: dict[str, Outcomes] = {}
+        self._failing_urls = FailingUrls()
         self._lock = threading.Lock()
         self._due_at = 0.0
 
@@ -97,7 +99,7 @@ class Tally:
     def judge(self, job: ClaimedJob, ending: Ending) -> Ending:
         """Return ``ending`` with the job's breaker, and the extra delay of its retry budget."""
         if job.breaker is not None:
-            ending = replace(ending, breaker=job.breaker)
+            ending = with_blame(job, ending)
         definition = self._counted().get(job.job_name)
         if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
@@ -113,29 +115,48 @@ class Tally:
         """Count recorded outcomes."""
         definitions = self._counted()
         for job, outcome in recorded:
-            if job.job_name in definitions:
-                for has_failed in _calls_of(outcome):
-                    self._note(definitions[job.job_name], job, has_failed=has_failed)
+            if definition := definitions.get(job.job_name):
+                with self._lock:
+                    for has_failed in self._note_url(definition, job, outcome):
+                        self._note(definition, job, has_failed=has_failed)
+
+    def _note_url(
+        self, definition: JobDefinition, job: ClaimedJob, outcome: AttemptOutcome
+    ) -> list[bool]:
+        """Count an attempt for its URL's breaker, if any. Return the calls for ``job.breaker``."""
+        url = job.url_breaker
+        if url is None or definition.breaker is None:
+            return _calls_of(outcome)
+        is_host_up = isinstance(outcome, Ending) and outcome.fault is Fault.URL
+        calls = []
+        for has_failed in _calls_of(outcome):
+            if has_failed or url.is_watched:
+                self._count_call(definition.breaker, url.name, has_failed=has_failed)
+            has_host_failed = has_failed and not is_host_up
+            if self._failing_urls.counts_for_host(url, has_failed=has_host_failed):
+                calls.append(has_host_failed)
+        return calls
 
     def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
-        with self._lock:
-            if definition.retry_budget is not None:
-                self._count(f"job {definition.name}", has_failed=has_failed)
-            breaker = definition.breaker
-            if breaker is None:
-                return
-            if job.is_probing_all:
-                self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
-            if not breaker.has_keys:
-                count = self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
-            elif job.breaker is not None and (has_failed or job.is_watched):
-                # A key is counted only from its first failure: most never fail, and cost nothing.
-                count = self._count(f"{BREAKER}{job.breaker}", has_failed=has_failed)
-                count.declared = breaker
-            else:
-                return
-            if exceeds_failure_ratio(breaker, count.successes, count.failures):
-                self._due_at = 0.0
+        if definition.retry_budget is not None:
+            self._count(f"job {definition.name}", has_failed=has_failed)
+        breaker = definition.breaker
+        if breaker is None:
+            return
+        if job.is_probing_all:
+            self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
+        if not breaker.has_keys:
+            self._count_call(breaker, breaker.name, has_failed=has_failed)
+        elif job.breaker is not None and (has_failed or job.is_watched):
+            # A key is counted only from its first failure: most never fail, and cost nothing.
+            self._count_call(breaker, job.breaker, has_failed=has_failed)
+
+    def _count_call(self, breaker: Breaker, name: str, *, has_failed: bool) -> None:
+        count = self._count(f"{BREAKER}{name}", has_failed=has_failed)
+        if breaker.has_keys:
+            count.declared = breaker
+        if exceeds_failure_ratio(breaker, count.successes, count.failures):
+            self._due_at = 0.0
 
     def _count(self, subject: str, *, has_failed: bool) -> _Count:
         count = self._counts[subject]
@@ -163,6 +184,7 @@ class Tally:
         self._declare(connection)
         with self._lock:
             counts, self._counts = self._counts, defaultdict(_Count)
+            self._failing_urls.forget_successes()
         keys = {subject: one.declared for subject, one in counts.items() if one.declared}
         every = self._periods | {subject: one.period for subject, one in keys.items()}
         given = [
@@ -228,6 +250,8 @@ def _calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
     if not isinstance(outcome, Ending) or outcome.is_refusal:
         return [False]
+    if outcome.fault is Fault.SITE:
+        return []
     return [False] * outcome.successful_calls + [True] * _is_failure(outcome)
 
 

@@ -16,7 +16,7 @@ from django_pgjobs.administration.probes import probe_breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker
-from django_pgjobs.states import Outcome
+from django_pgjobs.states import Fault, Outcome
 from django_pgjobs.store.finish import Recorded, Success
 from django_pgjobs.worker.finish import tally as tally_module
 from django_pgjobs.worker.finish.tally import Tally
@@ -265,7 +265,7 @@ def test_failures_from_before_an_operator_action_do_not_undo_it(
 @pytest.mark.parametrize(
     ("outcome", "counted"),
     [
-        (ending(is_refusal=True), (1, 0)),
+        (ending(fault=Fault.EVENT), (1, 0)),
         (ending(Outcome.SNOOZED, successful_calls=2, retries_call=True), (2, 1)),
     ],
     ids=["refusal", "steps"],

@@ -11,3 +11,20 @@
     WHERE breakers.state <> 'closed'
         AND breakers.name = @keyed_name
 ))
+
+-- next_probes(): the clauses that read the jobs that could probe `breaker`, in the order of release_probes.
+FROM jobs_active
+WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
+    AND NOT @has_expired(jobs_active, clock_timestamp())
+    AND jobs_active.queue_name <> ALL (
+        ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
+    )
+    AND jobs_active.tenant_id <> ALL (
+        ARRAY(SELECT tenant_config.tenant_id FROM tenant_config WHERE tenant_config.max_concurrent_jobs = 0)
+    )
+ORDER BY jobs_active.max_attempts = 1,
+    jobs_active.claims,
+    jobs_active.id
+
+-- url_key(): what follows the host in the name of a webhook URL's breaker, as in gate_names.URL_KEY.
+',"url '

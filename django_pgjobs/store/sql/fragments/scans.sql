@@ -19,9 +19,12 @@
 -- is_of_tenants(row): whether a row belongs to one of `tenants`, or that is null.
 (%(tenants)s::bigint[] IS NULL OR @row.tenant_id = ANY (%(tenants)s::bigint[]))
 
--- is_customers_matter(job): whether a job is a customer's webhook, which only a report on `tenants` includes.
+-- is_customers_fault(job): whether a job is a customer's webhook, and its latest failure, if any, wasn't the site's.
 -- The planner expects few rows to have a key. With IS NOT NULL it would expect nearly all, and choose scans.
-((%(tenants)s::bigint[] IS NULL AND @job.meta -> 'data' ? 'pgjobs_for_customer') IS TRUE)
+((@job.meta -> 'data' ? 'pgjobs_for_customer' AND NOT @job.meta ? 'own_error') IS TRUE)
+
+-- is_customers_matter(job): whether a report leaves a job out. Only one on `tenants` includes customers' faults.
+(%(tenants)s::bigint[] IS NULL AND @is_customers_fault(@job))
 
 -- latest_errors(fingerprint): the clauses that read the attempts with an error that match a filter, newest first.
 FROM job_attempts

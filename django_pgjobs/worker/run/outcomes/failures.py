@@ -29,6 +29,7 @@ from ....definitions.attempts.errors import (
     storable,
     traceback_of,
 )
+from ....definitions.attempts.faults import fault_of
 from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
 from ....definitions.attempts.refusals import describe_unbuilt
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
@@ -46,7 +47,6 @@ from ....definitions.retries import (
 )
 from ....exceptions import (
     EncryptionKeyMissing,
-    EventRefused,
     JobTimeout,
     MigrationPending,
     NewerPayload,
@@ -198,7 +198,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         error_message=message_of(error),
         traceback=with_stderr(traceback_of(error), error, attempt.context),
         fingerprint=_fingerprint(definition, error),
-        is_refusal=isinstance(error, EventRefused) and not error.is_outage,
+        fault=fault_of(error),
     )
     # Another framework has already acted on its task's error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):

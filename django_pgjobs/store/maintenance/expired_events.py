@@ -1,0 +1,20 @@
+"""The outbox events that have died of age."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ..execute import Executor, JobId, fetch_rows
+from .upkeep import ReapedAttempt
+
+
+@dataclass(frozen=True, slots=True)
+class ExpiredEvent(ReapedAttempt):
+    """An outbox event that is dead because it is too old. Its ``worker_id`` is empty."""
+
+    is_customers_fault: bool
+
+
+def list_expired_events(connection: Executor, ids: list[JobId]) -> list[ExpiredEvent]:
+    """Describe the events that have just died of age."""
+    return fetch_rows(connection, "maintain/list_expired_events", {"ids": ids}, ExpiredEvent)

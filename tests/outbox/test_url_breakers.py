@@ -1,0 +1,99 @@
+"""A broken URL stops only itself, and a host that is down gets few requests."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.models import ActiveJob, Breaker
+from django_pgjobs.worker.finish import tally
+from tests.outbox.webhooks import configure, deliver, problems, receiver, start_receiver, wait
+
+__all__ = ["configure", "receiver", "start_receiver"]
+
+pytestmark = pytest.mark.django_db
+
+HOST = 'outbox/"customers","127.0.0.1"'
+
+
+@pytest.fixture(autouse=True)
+def per_url(configure, settings):
+    configure(MAX_ATTEMPTS=100, FOR_CUSTOMERS=True)
+    settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_BREAKER_PER_URL": True}
+
+
+def urls(receiver, status, count):
+    return [receiver.url(f"{status}?token=secret{number}") for number in range(count)]
+
+
+def opened():
+    return set(Breaker.objects.exclude(state="closed").values_list("name", flat=True))
+
+
+@pytest.mark.parametrize("status", [403, 429, 500])
+@pytest.mark.parametrize(("is_on", "expected"), [(True, "completed"), (False, "blocked")])
+def test_a_broken_url_stops_only_itself(settings, receiver, status, is_on, expected):
+    settings.PGJOBS = {**settings.PGJOBS, "WEBHOOK_BREAKER_PER_URL": is_on}
+    deliver(*[receiver.url(status)] * 6)
+
+    broken, healthy = deliver(receiver.url(status), receiver.url(200))
+
+    assert (broken.status, healthy.status) == ("blocked", expected)
+
+
+def test_many_revoked_urls_blame_neither_their_host_nor_the_site(receiver):
+    deliver(*urls(receiver, 403, 6) * 5)
+
+    assert len(opened()) == 6
+    assert HOST not in opened()
+    assert problems() == set()
+
+
+def test_a_host_with_a_working_url_is_not_down(receiver):
+    deliver(receiver.url(200), *urls(receiver, 500, 12))
+
+    assert opened() == set()
+
+
+@pytest.mark.parametrize("count", [1, 12])
+@pytest.mark.slow
+def test_an_outage_costs_few_requests_and_no_attempts(receiver, count):
+    receiver.outage = "500"
+    addresses = urls(receiver, 200, count) * (12 // count)
+    events = deliver(*addresses) + deliver(*addresses)
+
+    wait("31s", "31s", "31s")
+    assert 12 < len(receiver.requests) <= 15
+    assert sum(job.attempt for job in ActiveJob.objects.all()) == 12
+
+    receiver.outage = None
+    wait("2h", "31s")
+    assert {event.status for event in events} == {"completed"}
+
+
+def test_the_backlog_of_broken_urls_does_not_keep_their_host_blocked(receiver):
+    broken = urls(receiver, 500, 12)
+    deliver(*broken)
+    *_, healthy = deliver(*broken, receiver.url(200))
+    assert ActiveJob.objects.get(pk=healthy.id).held_by == f"breaker {HOST}"
+
+    wait("31s")
+
+    assert healthy.status == "completed"
+
+
+def test_failing_urls_leave_room_for_the_breakers_of_hosts(receiver, monkeypatch):
+    monkeypatch.setattr(tally, "_KEYS_AT_MOST", 2)
+    deliver(*urls(receiver, 403, 2))
+
+    deliver(*urls(receiver, 500, 12))
+
+    assert opened() == {HOST}
+
+
+def test_a_url_cannot_be_read_or_guessed_from_its_breakers_name(receiver, settings, caplog):
+    for key in ("first", "second"):
+        settings.SECRET_KEY = key
+        deliver(*urls(receiver, 403, 1) * 5)
+
+    assert len(opened()) == 2
+    assert "secret0" not in f"{opened()} {caplog.text}"
