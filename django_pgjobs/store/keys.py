@@ -187,6 +187,11 @@ def find_next_runs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Jo
     return dict(run(connection, "keys/find_next_runs", {"ids": bigints(ids)}))
 
 
+def unlink_next_runs(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Make next runs independent of the jobs that have enqueued them."""
+    execute(connection, "keys/unlink_next_runs", {"ids": bigints(ids)})
+
+
 def take_keys(
     connection: Executor,
     jobs: Sequence[NewJob],

@@ -414,6 +414,19 @@ JOIN jobs_active AS job ON @has_id(job, wanted.id)
 CROSS JOIN LATERAL @next_runs(job) AS next_run
 
 
+-- keys/unlink_next_runs: keep the cancellation of the jobs before some next runs from reaching them.
+--
+-- ids  bigint[]  of the next runs
+--
+-- Returns nothing.
+-- Locks   those jobs, until commit. It waits for them, so the caller runs it before it locks other jobs.
+-- Index   jobs_active_pkey
+UPDATE jobs_active
+SET meta = nullif(jobs_active.meta - 'previous_run', '{}')
+FROM unnest(%(ids)s::bigint[]) AS given (id)
+WHERE @has_id(jobs_active, given.id)
+
+
 -- keys/take_keys: take the keys that are free, for a period each.
 --
 -- tenant_ids        bigint[]

@@ -24,7 +24,7 @@ from ...store.children import check_children, list_children, request_cancellatio
 from ...store.execute import JobId
 from ...store.gates.dependencies import find_contended
 from ...store.gates.hooks import declare_task_hooks
-from ...store.keys import find_next_runs
+from ...store.keys import find_next_runs, unlink_next_runs
 from ...store.shards.ids import find_known_ids
 from ..access.actors import Actor, require
 from ..access.audit import record_jobs
@@ -129,6 +129,7 @@ def _cancel(
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     ids = list(causes)
     with transaction.atomic(using=get_connection().alias):
+        _spare_own_replacements(ids)
         declare_task_hooks(get_connection(), ids)
         next_runs = find_next_runs(get_connection(), ids)
         found = cancel_jobs(get_connection(), ids, reason=text, causes=causes)
@@ -142,6 +143,14 @@ def _cancel(
             job.id for job in found if job.status == JobStatus.RUNNING
         )
     return found
+
+
+def _spare_own_replacements(ids: list[JobId]) -> None:
+    """Let a handler that has replaced its own job cancel that job, and keep the new one."""
+    if (caller := running_job()) is None:
+        return
+    if replaced := rerun_state(caller).replaced_ids.intersection(ids):
+        unlink_next_runs(get_connection(), find_next_runs(get_connection(), replaced))
 
 
 def cancel_next_runs(

@@ -31,6 +31,7 @@ class RerunState:
         started_at: When the attempt began, on the monotonic clock.
         hook_ids: The ``id()`` of each commit hook that the handler's code has registered.
         cancelled_ids: The running jobs that the handler has cancelled, which may include its own.
+        replaced_ids: Its own jobs for which it has enqueued a debounced or replacing next run.
         arguments: The claimed arguments, once they have been read for a comparison.
         has_rerun: A save in this attempt has already asked for a rerun.
     """
@@ -39,6 +40,7 @@ class RerunState:
     started_at: float = 0.0
     hook_ids: set[int] = field(default_factory=set)
     cancelled_ids: set[int] = field(default_factory=set)
+    replaced_ids: set[int] = field(default_factory=set)
     arguments: dict[str, Any] | None = field(default=None, repr=False)
     has_rerun: bool = False
 

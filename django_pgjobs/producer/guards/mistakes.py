@@ -100,7 +100,9 @@ def warn_absorbed(job: NewJob, running_id: int) -> None:
     _absorbed.add(declaration)
     advice = "To run again later, raise Snooze(delay)"
     if policy is None:
-        advice += ", or have the handler call using(replace=True). See also UNIQUE_NEXT_RUN"
+        advice += ", or have the handler call using(replace=True)"
+        if not get_settings().unique_next_run:
+            advice += ". See also UNIQUE_NEXT_RUN"
     if policy is None or policy.replaces:
         advice += ". To let this enqueue start another run, pass using(allow_rerun=True)"
     logger.warning(

@@ -90,6 +90,8 @@ def resolve_own_keys(
             to_write.append(job)
         elif next_run := _as_next_run(job, own, contexts[own.id], definition):
             to_write.append(next_run)
+            if next_run.key_policy:
+                rerun_state(caller).replaced_ids.add(own.id)
         else:
             absorbed[index] = handle_of(own.id, job, "found")
     return to_write, absorbed

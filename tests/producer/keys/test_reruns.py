@@ -428,6 +428,18 @@ class TestCancellation:
 
         assert ActiveJob.objects.get().status == "scheduled"
 
+    @pytest.mark.parametrize("kind", ["debounce", "replace"])
+    def test_a_handler_can_schedule_another_job_and_then_cancel_its_own(self, unique):
+        @unique
+        def remind(context: JobContext):
+            remind.using(delay="1d").enqueue()
+            get_job(context.id).cancel()
+
+        remind.using(delay=0).enqueue()
+        run_jobs()
+
+        assert ActiveJob.objects.get().status == "scheduled"
+
     @poller_kinds
     def test_it_reaches_a_next_run_that_the_request_could_not_see(self, unique):
         @unique
@@ -445,7 +457,7 @@ class TestCancellation:
         @unique
         def tick(context: JobContext):
             through_save(tick.using(at="2100-01-01T00:00Z"))
-            get_job(context.id).cancel()
+            Context().run(get_job(context.id).cancel)
 
         tick.using(delay=0).enqueue()
         run_jobs()
@@ -465,7 +477,7 @@ class TestCancellation:
                     Context().run(enqueue)
                 else:
                     enqueue()
-            get_job(context.id).cancel()
+            Context().run(get_job(context.id).cancel)
 
         poll.using(delay=0).enqueue("first")
         run_jobs()
