@@ -251,24 +251,3 @@ SELECT buried.id,
     owned.outcome
 FROM buried
 JOIN owned ON owned.id = buried.id
-
-
--- finish/mark_own_errors: record whether the site is to blame for the failures of customers' webhooks.
---
--- ids           bigint[]
--- fence_tokens  bigint[]   all arrays have the same length
--- own_errors    boolean[]
--- worker_id     text
---
--- Returns nothing.
--- Locks   jobs_active rows, SKIP LOCKED, until commit.
--- Index   jobs_active_pkey
-WITH owned AS MATERIALIZED (
-    SELECT job.id, job.fence_token, given.own_error
-    FROM unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[], %(own_errors)s::boolean[]) AS given (id, fence_token, own_error)
-    CROSS JOIN LATERAL @try_lock_owned(given, %(worker_id)s::text) AS job
-)
-UPDATE jobs_active
-SET meta = CASE WHEN owned.own_error THEN jobs_active.meta || '{"own_error": true}' ELSE jobs_active.meta - 'own_error' END
-FROM owned
-WHERE @is_owned_by(jobs_active, owned, %(worker_id)s::text)
