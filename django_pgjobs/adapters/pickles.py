@@ -50,7 +50,7 @@ def pickled_from(module: str) -> Callable[[C], C]:
                 return object.__reduce_ex__(self, protocol)
             return _Allocator(f"{module}:{cls.__name__}"), (), self.__getstate__()
 
-        cls.__reduce_ex__ = reduce
+        cls.__reduce_ex__ = reduce  # type: ignore[assignment]
         return cls
 
     return decorate
@@ -89,5 +89,5 @@ def pickled_without_defaults(cls: C) -> C:
                 changed[field.name] = value
         return type(self), tuple(required), (None, changed)
 
-    cls.__reduce__ = reduce
+    cls.__reduce__ = reduce  # type: ignore[assignment]
     return cls

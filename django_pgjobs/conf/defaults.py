@@ -44,11 +44,18 @@ _SINCE_0_8: Final[Mapping[str, Any]] = {
     "detect_bulk_email": True,
 }
 
+_SINCE_0_10: Final[Mapping[str, Any]] = {
+    "strict_erasure_lists": True,
+    "exact_types": True,
+    "webhook_breaker_per_url": True,
+}
+
 #: A released entry never changes: better values go into a new one.
 _VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
     "0.4": _SINCE_0_4,
     "0.7": {**_SINCE_0_4, **_SINCE_0_7},
     "0.8": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8},
+    "0.10": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8, **_SINCE_0_10},
 }
 
 NEWEST: Final = list(_VERSIONS)[-1]

@@ -128,7 +128,8 @@ class PgJobsSettings:
     concurrency: int = 10
     #: Whether a saturated worker makes room for job names other than those that fill its slots.
     fair_names: bool = False
-    #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs.
+    #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs, and
+    #: gives scheduled commands as many processes of their own, but at least four.
     process_concurrency: int | None = None
     #: Whether each run of a scheduled management command gets a fresh child process.
     isolate_commands: bool = False
@@ -258,8 +259,18 @@ class PgJobsSettings:
     #: Patterns for the attributes of a message that decide its recipients or encryption. If the
     #: backend looks for one that couldn't be stored, the job is dead. Others only log a warning.
     email_required_attributes: tuple[str, ...] = (
-        *("*recipient*", "*audience*", "*crypt*", "*cert*", "*key", "*keys", "*keyring*"),
-        *("*pgp*", "*gpg*", "*smime*", "*signer*", "*signing*"),
+        "*recipient*",
+        "*audience*",
+        "*crypt*",
+        "*cert*",
+        "*key",
+        "*keys",
+        "*keyring*",
+        "*pgp*",
+        "*gpg*",
+        "*smime*",
+        "*signer*",
+        "*signing*",
     )
     #: Whether a call that sends more than ten messages, as ``send_mass_mail()`` may, is bulk mail.
     detect_bulk_email: bool = False

@@ -121,6 +121,14 @@ def test_0_8_adds_four_changes():
     }
 
 
+def test_0_10_adds_three_changes():
+    assert changes({"DEFAULTS": "0.8"}, {"DEFAULTS": "0.10"}) == {
+        "STRICT_ERASURE_LISTS": True,
+        "EXACT_TYPES": True,
+        "WEBHOOK_BREAKER_PER_URL": True,
+    }
+
+
 def test_the_reference_lists_exactly_what_the_newest_version_changes():
     page = (DOCS / "reference/settings.md").read_text()
     table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]
