@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import files_of
-from ...definitions.arguments.inputs import from_person
+from ...definitions.arguments.inputs import from_person, reject_blind_edits
 from ...definitions.arguments.masking import REDACTED, mask_arguments
 from ...definitions.arguments.typed_text import read_argument, text_of
 from ...definitions.definition import JobDefinition
@@ -66,6 +66,7 @@ class ArgumentsForm(forms.Form):
                     self.add_error(name, error)
         if not self.errors:
             try:
+                reject_blind_edits(arguments, self.original)
                 entered = from_person(self.definition.receiver, arguments, self.original)
                 arguments = in_files | entered
                 self.definition.bind((), self.definition.rebuilt(arguments))

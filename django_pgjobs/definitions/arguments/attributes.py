@@ -211,7 +211,7 @@ def _pair_parts(sent: Any, arrived: Any) -> Iterator[tuple[str, Any, Any]]:
         first = state_of(sent)
         second = state_of(arrived)
         # The name of an extra field is data, like a dict's key.
-        extra = getattr(sent, "model_extra", None) or ()
+        extra = (sent.model_extra or ()) if is_model(type(sent)) else ()
         for name in first | second:
             label = "" if name in extra else f".{name}"
             yield label, first.get(name, ABSENT), second.get(name, ABSENT)

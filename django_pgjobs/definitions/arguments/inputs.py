@@ -11,10 +11,11 @@ from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
 from .attributes import is_model, is_plain, members_in, to_data
 from .catalogs import catalog_of, classes_in, lacks_objects
-from .codec import Typed
+from .codec import Typed, untagged
 from .objects import (
     edited,
     for_many_runs,
+    has_hidden_state,
     rebuild,
     rebuild_input,
     to_storable,
@@ -66,6 +67,21 @@ def from_person(receiver: Receiver, arguments: Arguments, stored: Arguments) -> 
         built = (rebuild_input if is_changed else rebuild)(receiver, name, _copy_of(value))
         converted[name] = built if is_changed and get_settings().exact_types else value
     return converted
+
+
+def reject_blind_edits(arguments: Arguments, stored: Arguments) -> None:
+    """Raise InvalidPayload if a person has edited an object of which they saw only a part.
+
+    With its old generated key, a new payment would be dropped. With a new key, a corrected one
+    could be made twice.
+    """
+    for name, entered in arguments.items():
+        if has_hidden_state(former := stored.get(name)) and untagged(entered) != untagged(former):
+            raise InvalidPayload(
+                f"The argument {name} cannot be edited, because it has attributes that aren't "
+                "shown here, such as a generated key. Leave it unchanged, or enqueue a new job.",
+                argument=name,
+            )
 
 
 def from_schedule(receiver: Receiver, arguments: Arguments) -> dict[str, Any]:

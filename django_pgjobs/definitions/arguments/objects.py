@@ -7,6 +7,10 @@ the data and compares their state. If the data isn't enough, it is stored with *
 - ``@patches``: the attributes to set afterward. See ``patches``.
 - ``@snapshot``: the whole value, if it can't be built at all. See ``snapshots``.
 - ``@fingerprint``: an addition to its keys, if an unequal object may have the same data.
+
+Without ``EXACT_TYPES``, an argument whose data gives an equal object gets its other attributes
+from its constructor in the worker. A generated key looks just like a temporary path or a session's
+token, which must not travel, so the project has to choose.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ from .attributes import ABSENT, find_change, is_equal, is_plain, members_in, to_
 from .builders import Builder, LenientBuilder, Misfit
 from .catalogs import Catalog, catalog_of, classes_in, lacks_objects, name_of
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
-from .patches import Comparison, apply_patches, carry_patches, without_derived
+from .patches import Comparison, adds_attributes, apply_patches, carry_patches, without_derived
 from .payloads import reject_huge
 from .signatures import annotation_of
 from .snapshots import Snapshots, fingerprint
@@ -33,6 +37,8 @@ __all__ = [
     "classes_in",
     "edited",
     "for_many_runs",
+    "has_hidden_state",
+    "own_state",
     "rebuild",
     "rebuild_input",
     "to_data",
@@ -53,7 +59,9 @@ _ENTERED: Final = "@entered"
 _LOST: Final = "@lost"
 
 
-def to_storable(function: Callable[..., Any], name: str, value: Any) -> Any:
+def to_storable(
+    function: Callable[..., Any], name: str, value: Any, *, is_result: bool = False
+) -> Any:
     """Return an object as Typed, unless it can be stored as it is or its annotation lacks it.
 
     Raises:
@@ -69,7 +77,7 @@ def to_storable(function: Callable[..., Any], name: str, value: Any) -> Any:
     for problem in catalog.problems[:1]:
         _report(function, name, f"may not arrive as it was passed: {problem}.")
     try:
-        return _to_typed(function, name, value, catalog)
+        return _to_typed(function, name, value, catalog, is_result=is_result)
     except RecursionError:
         raise _invalid(name, f"refers to itself, or is deeper than {MAX_DEPTH} levels.") from None
 
@@ -84,7 +92,9 @@ def _stays_plain(function: Callable[..., Any], name: str, value: Any, catalog: C
     return not get_settings().exact_types
 
 
-def _to_typed(function: Callable[..., Any], name: str, value: Any, catalog: Catalog) -> Typed:
+def _to_typed(
+    function: Callable[..., Any], name: str, value: Any, catalog: Catalog, *, is_result: bool
+) -> Typed:
     annotation = annotation_of(function, name)
     stored = to_json(Typed(to_data(value)), (name,))
     built, notes = _build_copy(name, value, stored, annotation)
@@ -95,9 +105,11 @@ def _to_typed(function: Callable[..., Any], name: str, value: Any, catalog: Cata
     data = from_json(stored).data
     closest = None
     where = find_change(value, built)
-    reason = "Compare its types with the annotations."
+    reason = "Keep data in fields of the annotated types, and the rest in cached properties."
+    only_inputs = is_tolerated and not is_result
+    ways = _ways_to_store(value, built, catalog, keeps_equal=is_tolerated, only_inputs=only_inputs)
     try:
-        for additions in _ways_to_store(value, built, catalog, keeps_equal=is_tolerated):
+        for additions in ways:
             typed = Typed(data, notes | additions)
             if additions:
                 copy = _rebuild(from_json(to_json(typed, (name,))), annotation)
@@ -132,11 +144,11 @@ def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[An
 
 
 def _ways_to_store(
-    value: Any, built: Any, catalog: Catalog, *, keeps_equal: bool
+    value: Any, built: Any, catalog: Catalog, *, keeps_equal: bool, only_inputs: bool
 ) -> Iterator[dict[str, Any]]:
     """Yield the notes that may complete the data, the smaller ones first."""
     snapshots = Snapshots(catalog, budget=get_settings().max_stored_payload_bytes)
-    comparison = Comparison(snapshots, keeps_equal=keeps_equal)
+    comparison = Comparison(snapshots, keeps_equal=keeps_equal, only_inputs=only_inputs)
     if comparison.compare(value, built, []):
         yield {_PATCHES: comparison.patches} if comparison.patches else {}
     yield {_SNAPSHOT: snapshots.take(value)}
@@ -149,6 +161,18 @@ def without_patches(function: Callable[..., Any], name: str, value: Any, reason:
         return value
     warn_of_inexact(function, name, f"keeps only the fields it is built from, because {reason}.")
     return Typed(value.data)
+
+
+def has_hidden_state(value: Any) -> bool:
+    """Return whether a stored argument has attributes that its data neither shows nor gives."""
+    return isinstance(value, Typed) and any(map(adds_attributes, value.notes.get(_PATCHES, ())))
+
+
+def own_state(value: Any) -> list[Any]:
+    """Return what tells a stored argument apart from others with the same data."""
+    notes = value.notes if isinstance(value, Typed) else {}
+    patches = without_derived(notes.get(_PATCHES, []))
+    return [notes.get(FINGERPRINT), notes.get(_SNAPSHOT), *filter(adds_attributes, patches)]
 
 
 def for_many_runs(function: Callable[..., Any], name: str, typed: Typed) -> Any:

@@ -51,12 +51,14 @@ class Comparison:
     """Collects the patches that turn a built copy into the value that was sent.
 
     With ``keeps_equal``, a plain value that became an equal one, such as a choice, stays so.
+    With ``only_inputs``, the attributes that aren't in the data are left to the constructor.
     """
 
-    def __init__(self, snapshots: Snapshots, *, keeps_equal: bool) -> None:
+    def __init__(self, snapshots: Snapshots, *, keeps_equal: bool, only_inputs: bool) -> None:
         self.patches: list[Patch] = []
         self._snapshots = snapshots
         self._keeps_equal = keeps_equal
+        self._only_inputs = only_inputs
         self._settings = get_settings()
         self._visited: set[int] = set()
 
@@ -102,7 +104,7 @@ class Comparison:
                     patch[_OWN][name] = self._snapshots.take(item)
                     patch[_REPLACED].append(step)
         for name, item in state_of(sent).items():
-            if name not in inputs:
+            if name not in inputs and not self._only_inputs:
                 # What can't be stored is left to the constructor. The caller checks the result.
                 with suppress(Misfit, RecursionError):
                     self._note(patch, type(sent), name, item, copies.get(name, ABSENT))
@@ -127,7 +129,7 @@ class Comparison:
     def _is_pinned(self, kind: Any, name: str, item: Any) -> bool:
         """Return whether to store an attribute that the constructor has reproduced."""
         is_field = name in field_names(kind)
-        if is_field and is_model(kind) and not self._settings.exact_types:
+        if not self._settings.exact_types and (is_model(kind) or not is_field):
             return False
         # Anything else may be shared with the rest of the process, like a client or a registry.
         return isinstance(item, (*SCALARS, Enum)) or (is_field and is_plain(item))
@@ -185,6 +187,11 @@ def apply_patches(built: Any, patches: list[Patch], snapshots: Snapshots) -> Non
         forget_caches(instance)
         if is_model(type(instance)):
             instance.model_fields_set.difference_update(patch.get(_UNSET, ()))
+
+
+def adds_attributes(patch: Patch) -> bool:
+    """Return whether a patch has own attributes that the data doesn't show."""
+    return len(patch.get(_OWN, ())) > len(patch.get(_REPLACED, ()))
 
 
 def without_derived(patches: list[Patch]) -> list[Patch]:

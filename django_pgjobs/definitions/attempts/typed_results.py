@@ -50,7 +50,7 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
         with _named_result(), _savepoints():
-            typed = to_storable(_receiver_of(handler), _NAME, result)
+            typed = to_storable(_receiver_of(handler), _NAME, result, is_result=True)
         if not isinstance(typed, Typed):
             raise
     encoded = json.loads(encode_result(Typed(_boxed(typed)), max_bytes=max_bytes))[TYPED]

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from ...definitions.arguments.codec import FINGERPRINT, Typed, untagged
+from ...definitions.arguments.codec import Typed, untagged
 from ...definitions.arguments.encryption import read_arguments
-from ...definitions.arguments.objects import to_data
+from ...definitions.arguments.objects import own_state, to_data
 from ...definitions.arguments.payloads import encode_value
 from ...definitions.attempts.context import JobContext, rerun_state
 from ...definitions.definition import JobDefinition
@@ -56,6 +56,5 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
         # A default may be any object, such as a sentinel.
         with suppress(InvalidPayload):
             encoded = encode_value(Typed(to_data(untagged(value))), name)
-            notes = value.notes if isinstance(value, Typed) else {}
-            data[name] = (json.loads(encoded), notes.get(FINGERPRINT))
+            data[name] = (json.loads(encoded), own_state(value))
     return data

@@ -119,7 +119,6 @@ ORDINARY = {
     "doubled": model(a=Annotated[int, pydantic.AfterValidator(lambda a: a * 2)])(a=1),
     "set of models": model(a=set[Cached])(a={Cached(number=1), Cached(number=2)}),
     "binary": model(a=bytes)(a=b"\xff\x00"),
-    "generated key": Payment(5),
     "type checking": Postponed([Charge(Decimal(1))]),
 }
 
@@ -145,7 +144,7 @@ def test_a_generic_dataclass(annotated, is_exact):
     ("value", "release"),
     [
         (Mixed(), "0.9"),
-        (Payment(1), "0.10"),
+        (ORDINARY["doubled"], "0.10"),
         (ORDINARY["keys"], "0.10"),
         (ORDINARY["set of models"], "0.10"),
     ],
@@ -188,7 +187,7 @@ def test_such_an_object_can_be_the_next_run(declare, seen, settings):
     assert seen == [Charge, Refund]
 
 
-def test_a_job_keeps_a_derived_date(annotated, seen, is_exact, monkeypatch):
+def test_a_job_keeps_a_derived_date(annotated, seen, exact, monkeypatch):
     annotated(Window).enqueue(Window())
     monkeypatch.setitem(WORLD, "today", date.max)
     run_jobs()
@@ -245,9 +244,8 @@ def test_references_and_secrets_are_left_to_the_constructor(annotated, seen, is_
 
 
 @dataclass
-class Locked(Payment):
+class Locked(Charge):
     def __post_init__(self):
-        super().__post_init__()
         self.lock = Lock()
 
 
@@ -290,9 +288,10 @@ def test_state_does_not_get_an_object_refused_without_the_setting(annotated, set
     settings.PGJOBS = {"EXACT_TYPES": False, "SECRETS": "refuse", "MAX_PAYLOAD_BYTES": 2000}
     payment = Payment(1)
     payment.token = "abc"
-    job = annotated(list[Payment])
-    job.enqueue([payment])
-    job.enqueue([Payment(1) for _ in range(50)])
+    noted = ORDINARY["member like a text"]
+    job = annotated(Payment | list[type(noted)])
+    job.enqueue(payment)
+    job.enqueue([noted] * 50)
 
     assert len(warnings_in(caplog)) == len(run_jobs()) == 2
 
@@ -409,20 +408,17 @@ def test_bad_input_is_refused(annotated, exact, annotation, text, message):
         call_command("pgjobs_enqueue", "tests.one", f"value={text}")
 
 
-def test_an_edit_keeps_own_state_and_derives_the_rest(annotated, seen, is_exact):
+def test_upcast_keeps_own_state_and_derives_the_rest(annotated, seen, exact):
     def upcast(arguments, version):
         arguments["value"]["amount"] += 1
         return arguments
 
     payment = Payment(1)
-    job = annotated(Payment).enqueue(payment)
-    form = CloneForm(ActiveJob.objects.get(), {"arg-value": '{"amount": 5}'})
-    assert not form.errors
-    operations.clone(job.id, arguments=form.cleaned_data["arguments"])
+    annotated(Payment).enqueue(payment)
     annotated(Payment, payload_version=2, upcast=upcast)
     run_jobs()
 
-    assert [(got.key, got.cents) for got in seen] == [(payment.key, 200), (payment.key, 600)]
+    assert [(got.key, got.cents) for got in seen] == [(payment.key, 200)]
 
 
 @pytest.mark.parametrize("value", [[Payment(1), Payment(2)], [Charge(1), Refund(2)]])
@@ -436,7 +432,7 @@ def test_upcast_never_gives_state_to_the_wrong_object(annotated, seen, exact, va
     assert "return the object itself" in JobAttempt.objects.get().error_message
 
 
-def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, admin_client):
+def test_the_admin_finds_an_object_with_notes_and_masks_them(annotated, exact, admin_client):
     payment = Payment(7654321)
     payment.password = "canary"
     job = annotated(Payment).enqueue(payment)

@@ -1,0 +1,176 @@
+"""Attributes that an object's constructor sets, which its data doesn't show."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from threading import Lock
+from uuid import uuid4
+
+import pydantic
+import pytest
+
+from django_pgjobs import operations
+from django_pgjobs.admin.jobs.clone_form import CloneForm
+from django_pgjobs.definitions.arguments import encryption
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.operations import Person
+from django_pgjobs.testing import run_jobs
+from tests.admin.conftest import url
+
+pytestmark = pytest.mark.django_db
+
+PROCESS = {"login": "of-the-web"}
+
+
+@dataclass
+class Account:
+    number: int
+
+    def __post_init__(self):
+        self._login = PROCESS["login"]
+        self.client = None
+        self.is_connected = False
+
+
+class PrivateAccount(pydantic.BaseModel):
+    number: int
+    _login: str = pydantic.PrivateAttr(default_factory=lambda: PROCESS["login"])
+
+
+@dataclass
+class Payment:
+    number: int
+
+    def __post_init__(self):
+        self.key = uuid4().hex
+
+
+@dataclass
+class ComparedPayment(Payment):
+    key: str = field(init=False)
+
+
+@pytest.mark.parametrize("kind", [Account, PrivateAccount])
+def test_the_worker_reads_its_own_credential(annotated, seen, inexact, monkeypatch, kind):
+    annotated(kind).enqueue(kind(number=1))
+    assert ActiveJob.objects.get().payload["value"] == {"$typed": {"number": 1}}
+    monkeypatch.setitem(PROCESS, "login", "of-the-worker")
+    run_jobs()
+
+    assert seen[0]._login == "of-the-worker"
+
+
+def test_a_result_has_no_credential(declare, settings):
+    settings.PGJOBS = {"EXACT_TYPES": False, "SECRETS": "refuse"}
+
+    @declare()
+    def log_in() -> Account:
+        account = Account(1)
+        account.token = "of-the-session"
+        return account
+
+    job = log_in.enqueue()
+    run_jobs()
+    job.refresh()
+
+    assert job.result == Account(1)
+    assert "of-the-" not in str(CompletedJob.objects.values().get())
+
+
+def test_half_of_a_connection_does_not_arrive(annotated, seen, inexact):
+    account = Account(1)
+    account.client = Lock()
+    account.is_connected = True
+    annotated(Account).enqueue(account)
+    run_jobs()
+
+    assert vars(seen[0]) == vars(Account(1))
+
+
+@pytest.mark.parametrize("kind", [Payment, ComparedPayment])
+def test_a_generated_key_arrives_or_is_reported(annotated, seen, is_exact, caplog, kind):
+    payment = kind(1)
+    annotated(kind, failures=1, backoff=0).enqueue(payment)
+    run_jobs(raise_errors=False)
+    run_jobs()
+
+    arrives = is_exact or kind is ComparedPayment
+    assert [got.key == payment.key for got in seen] == [arrives, arrives]
+    assert ("value.key changes" in caplog.text) is not arrives
+
+
+def clone_form(number):
+    return CloneForm(ActiveJob.objects.get(), {"arg-value": f'{{"number": {number}}}'})
+
+
+def test_an_edited_clone_never_shares_a_generated_key(annotated, seen, is_exact):
+    job = annotated(Payment).enqueue(Payment(1))
+    form = clone_form(2)
+    assert form.is_valid() is not is_exact
+    if is_exact:
+        assert "generated key" in str(form.errors)
+        return
+    operations.clone(job.id, arguments=form.cleaned_data["arguments"])
+    run_jobs()
+
+    assert seen[0].key != seen[1].key
+
+
+@pytest.mark.parametrize(("value", "number"), [(Payment(1), 1), (Account(1), 2)])
+def test_other_clones_keep_their_state(annotated, seen, exact, value, number):
+    job = annotated(type(value)).enqueue(value)
+    form = clone_form(number)
+    assert not form.errors
+    operations.clone(job.id, arguments=form.cleaned_data["arguments"])
+    run_jobs()
+
+    assert vars(seen[1]) == vars(value) | {"number": number}
+
+
+@pytest.mark.parametrize(("step", "pages"), [(1, [1, 2, 3]), (0, [1])])
+def test_a_changed_attribute_makes_a_next_run(declare, seen, settings, step, pages):
+    settings.PGJOBS = {"EXACT_TYPES": True, "UNIQUE_NEXT_RUN": True}
+
+    @declare(unique_by=[])
+    def read(account: Account):
+        seen.append(account.page)
+        account.page += step
+        if len(seen) < 3:
+            read.enqueue(account)
+
+    first = Account(1)
+    first.page = 1
+    read.enqueue(first)
+    run_jobs()
+
+    assert seen == pages
+
+
+@pytest.mark.parametrize("option", ["redact", "encrypt"])
+def test_privacy_covers_attributes(annotated, settings, admin_client, option):
+    settings.PGJOBS = {"EXACT_TYPES": True, "ENCRYPTION_KEYS": [encryption.new_key()]}
+    pay = annotated(Payment, **{option: ["value"]})
+    payment = Payment(1)
+    payment.customer = "canary"
+    job = pay.enqueue(payment)
+    other = pay.enqueue(Payment(1))
+
+    assert ("canary" in str(ActiveJob.objects.get(id=job.id).payload)) is (option == "redact")
+    assert "canary" not in admin_client.get(url("activejob", "change", job.id)).text
+    operations.erase(Person(arguments={"customer": "canary"}))
+    assert ActiveJob.objects.get().id == other.id
+
+
+@dataclass
+class Record:
+    values: dict
+
+    def __getattr__(self, name):
+        return self.values[name]
+
+
+def test_a_class_that_looks_up_unknown_attributes(annotated, seen, is_exact):
+    annotated(Record).enqueue(Record({"total": 1}))
+    run_jobs()
+
+    assert seen[0].total == 1
