@@ -49,7 +49,7 @@ lint: $(READY) ## check style, format, import layers, SQL files and docs
 	$(BIN)/lint-imports
 	DATABASE_URL=postgres://unused/unused $(BIN)/python -m pytest --quiet tests/lint
 
-format: $(READY) ## put imports and layout in order
+format: $(READY) ## sort imports and format the code
 	$(BIN)/ruff check --fix .
 	$(BIN)/ruff format .
 
@@ -92,7 +92,7 @@ migrations: $(READY) ## check that models and migrations agree
 reference: $(READY) ## generate the API, schema, settings and signals pages from the source
 	$(BIN)/python -m tools.reference
 
-messages: $(READY) ## bring the translations up to date with the texts
+messages: $(READY) ## update the translation catalogs
 	$(BIN)/python -m tools.messages
 
 grants: $(READY) ## derive the privileges of database roles from the statements
@@ -101,7 +101,42 @@ grants: $(READY) ## derive the privileges of database roles from the statements
 plans: $(READY) ## write the migration for the database functions that have changed
 	$(BIN)/python -m tools.plans
 
-### Long searches (CONTRIBUTING.md says which to run after which change)
+### Other
+.PHONY: demo bench matrix containers audit sbom clean help
+
+demo: $(READY_FOR_DEMO) ## run the example shop from beginning to end, and print what happened
+	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.demo
+
+bench: $(READY) ## run the benchmarks
+	$(BIN)/python -m benchmarks
+
+matrix: $(READY) ## test all supported versions for which there is an interpreter
+	$(BIN)/tox run --skip-missing-interpreters true
+
+containers: $(READY) ## lint the Dockerfile, the compose file and the manifests of the example
+	$(BIN)/tox run --quiet -e deploy
+
+audit: $(READY) ## look for known vulnerabilities in what is installed, and for unsafe code
+	$(BIN)/tox run --quiet -e audit
+
+sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json
+	mkdir -p dist
+	$(BIN)/tox run --quiet -e sbom
+
+clean: ## stop the development servers; remove all that was built, fetched or stored
+	-for version in 15 16 17 18 19; do \
+	    test ! -e .postgres/data-$$version.log || \
+	    $(BIN)/python tools/postgres.py remove --version $$version; \
+	done
+	rm -rf $(VENV) .postgres .tox build dist docs/_build
+	rm -rf .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
+	find . -name __pycache__ -type d -prune -exec rm -rf {} +
+
+help: ## show this list
+	@awk -F ':.*## ' '/^### / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+	    /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+### Long searches: the queue (tests/README.md says which to run after which change)
 .PHONY: model combinations replays explore interruptions outages chaos kills failover soak brokers anymail-suite tour old-bugs
 
 model: $(READY) ## compare the queue's rules with their model: make model SEED="1 2"
@@ -150,7 +185,7 @@ tour: $(READY) ## use the main features beside other Django packages; needs redi
 old-bugs: $(READY) ## check that the generated suites still find the bugs of old releases
 	$(PYTEST) --tier exhaustive -k bugs tests/combinations tests/model tests/replays $(PYTEST_OPTIONS)
 
-### Admin and alerts
+### Long searches: the admin and alerts
 .PHONY: browser budgets mutants incidents
 
 browser: $(READY) ## look at every page in every view, with Django's theme, Unfold, Grappelli and Jazzmin
@@ -175,7 +210,7 @@ incidents: $(READY) ## play incidents from alert to recovery, and a calm site: m
 	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/undone_plays.py \
 	    tests/incidents/test_paused_queue.py
 
-### Celery
+### Long searches: Celery
 .PHONY: celery-suite celery-addons celery-kills celery-pretix
 
 celery-suite: $(READY) ## run Celery's own integration tests against both workers; needs redis-server
@@ -189,41 +224,6 @@ celery-kills: $(READY) ## run 10,000 tasks in chains and chords, and kill a work
 
 celery-pretix: $(READY) ## sell tickets with pretix on the transport, directly and behind PgBouncer
 	$(BIN)/python -m tests.celery.pretix
-
-### Other
-.PHONY: demo bench matrix containers audit sbom clean help
-
-demo: $(READY_FOR_DEMO) ## run the example shop from beginning to end, and print what happened
-	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.demo
-
-bench: $(READY) ## measure
-	$(BIN)/python -m benchmarks
-
-matrix: $(READY) ## test all supported versions for which there is an interpreter
-	$(BIN)/tox run --skip-missing-interpreters true
-
-containers: $(READY) ## lint the Dockerfile, the compose file and the manifests of the example
-	$(BIN)/tox run --quiet -e deploy
-
-audit: $(READY) ## look for known vulnerabilities in what is installed, and for unsafe code
-	$(BIN)/tox run --quiet -e audit
-
-sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json
-	mkdir -p dist
-	$(BIN)/tox run --quiet -e sbom
-
-clean: ## stop the development servers; remove all that was built, fetched or stored
-	-for version in 15 16 17 18 19; do \
-	    test ! -e .postgres/data-$$version.log || \
-	    $(BIN)/python tools/postgres.py remove --version $$version; \
-	done
-	rm -rf $(VENV) .postgres .tox build dist docs/_build
-	rm -rf .mypy_cache .pytest_cache .ruff_cache .import_linter_cache .hypothesis
-	find . -name __pycache__ -type d -prune -exec rm -rf {} +
-
-help: ## show this list
-	@awk -F ':.*## ' '/^### / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
-	    /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # Without pip, which Debian keeps out of new environments; the pip of $(PYTHON) fills it.
 $(BIN)/python:

@@ -1,4 +1,4 @@
-# See "Publishing" in CONTRIBUTING.md. PyPI trusts this file by its name.
+# See "Publishing" in docs/internals/releases.md. PyPI trusts this file by its name.
 name: Publish
 
 on:

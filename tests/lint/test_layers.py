@@ -1,4 +1,4 @@
-"""The structure of the package is what CONTRIBUTING.md describes."""
+"""The structure of the package is what docs/internals/architecture.md describes."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 
 
-def test_the_guide_for_contributors_lists_the_layers_that_are_enforced():
+def test_the_architecture_page_lists_the_layers_that_are_enforced():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     layers = project["tool"]["importlinter"]["contracts"][0]["layers"]
-    guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
-    section = guide.partition("\n## Layers\n")[2].partition("\n## ")[0]
+    guide = (ROOT / "docs/internals/architecture.md").read_text(encoding="utf-8")
+    section = guide.partition("\n## Package layout\n")[2].partition("\n## ")[0]
 
     listed = re.findall(r"^\| (`.*?`) \| ", section, re.M)
 

@@ -1,4 +1,4 @@
-"""Every statement has the form that CONTRIBUTING.md describes."""
+"""Every statement has the form that docs/internals/conventions.md describes."""
 
 from __future__ import annotations
 
