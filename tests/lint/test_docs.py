@@ -32,6 +32,7 @@ from tools.reference import render
 PACKAGE = Path(django_pgjobs.__file__).parent
 PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts)
 README = DOCS.parent / "README.md"
+FOR_CONTRIBUTORS = [DOCS.parent / "CONTRIBUTING.md", DOCS.parent / "tests/README.md"]
 
 
 def name_of(page):
@@ -88,6 +89,16 @@ def test_no_example_drops_the_recommended_settings(page):
     assert set(first_keys) <= {f'"DEFAULTS": "{NEWEST}"', "**settings.PGJOBS"}
 
 
+def check_option(row, default):
+    """A default that only means "not given" must be described by its effect."""
+    name, described_default, description = row
+    if default in (None, (), ...):
+        assert described_default not in {"", "None", "()", "..."}, name
+    else:
+        assert eval(described_default, {"timedelta": timedelta}) == default  # noqa: S307
+    assert re.match(r"(?!See )[A-Z].*\.$", description), name
+
+
 def test_each_option_of_a_declaration_is_described_with_its_default():
     _, declaring, *_ = reference("options").split("\n## ")
     described = rows(declaring)
@@ -101,7 +112,7 @@ def test_each_option_of_a_declaration_is_described_with_its_default():
     docstring = inspect.cleandoc(django_pgjobs.job.__doc__)
 
     for name, parameter in signature.parameters.items():
-        assert eval(described[name][1], {"timedelta": timedelta}) == parameter.default  # noqa: S307
+        check_option(described[name], parameter.default)
         assert f"\n    {name}: " in docstring or f"``{name}`` is" in docstring
 
 
@@ -111,7 +122,8 @@ def test_each_option_of_an_enqueue_is_described_with_its_default():
     fields = dataclasses.fields(EnqueueOptions)
 
     for field in fields:
-        assert eval(described[field.name][1], {}) == field.default  # noqa: S307 - our own page
+        check_option(described[field.name], field.default)
+    assert set(described) == {"Option", *EnqueueValues.__annotations__}
     assert set(EnqueueValues.__annotations__) == {field.name for field in fields}
 
 
@@ -242,7 +254,7 @@ def test_the_docs_name_no_internal_module():
     assert [name for page in pages for name in internal.findall(page.read_text("utf-8"))] == []
 
 
-@pytest.mark.parametrize("page", [*PAGES, README], ids=name_of)
+@pytest.mark.parametrize("page", [*PAGES, README, *FOR_CONTRIBUTORS], ids=name_of)
 def test_the_files_that_a_page_refers_to_exist(page):
     text = page.read_text(encoding="utf-8")
     targets = re.findall(r"\]\((?!https?:)([^)#\s]+)[^)]*\)", text)
