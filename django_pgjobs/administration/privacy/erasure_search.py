@@ -25,16 +25,16 @@ from ...exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...models.internal import OutputPiece
-from ...models.steps import VALUE_COLUMNS
+from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
+from ...models.internal import BatchOutcome, JobDependency, OutputPiece
+from ...models.steps import VALUE_COLUMNS, JobStep
 from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_of, places_of
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import within
 from .paging import page_keys, page_rows
-from .sealed_values import read_sealed, read_sealed_copies
+from .sealed_values import read_sealed, read_sealed_copies, read_typed_results
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
 from .task_search import PAGE, RESULT, TaskSearch
@@ -87,6 +87,8 @@ class Search:
         self._found: set[Subject] = set()
         self._doubtful: set[Subject] = set()
         self._jobs_of_results: dict[Subject, Subject] = {}
+        #: What has a copy of a matching result, and the job that returned it.
+        self._copies: set[tuple[Subject, Subject]] = set()
         self._last_ids: dict[type[Any], int] = {}
 
     def find_other_results(self) -> list[str]:
@@ -119,6 +121,8 @@ class Search:
         # While the history is searched, the person's jobs may enqueue others.
         for model in (ActiveJob, CompletedJob, ActiveJob, CronSchedule):
             self._scan(model)
+        if self.arguments and self.tenants is None:
+            self._search_results(BatchOutcome.objects.all(), "batch")
         return self._ids_of("job"), self._ids_of("schedule")
 
     def find_text(self, text: str | None) -> set[Subject]:
@@ -130,6 +134,8 @@ class Search:
         """Return what may be the person's, as in "job 7", but isn't erased like these jobs."""
         doubts = self._doubtful | self.texts.find_doubtful()
         erased = {*self._found, *self.texts.matches, *(("job", one) for one in jobs)}
+        # A copy is erased with its job, unless that job has been deleted.
+        doubts |= {holder for holder, source in self._copies if source not in erased}
         left = {self._jobs_of_results.get(one, one) for one in doubts} - erased
         return [f"{kind} {key}" for kind, key in sorted(left) if kind != _RECORD]
 
@@ -179,6 +185,28 @@ class Search:
                     self._doubtful.update((kind, one) for one in shared)
                     self.with_kept_files.update(_ids(rows.filter(meta__has_key=KEPT_FILES)))
                     self._search_parts(rows)
+                    self._search_results_of(rows)
+
+    def _search_results_of(self, jobs: models.QuerySet[Any]) -> None:
+        if not self.arguments:
+            return
+        if jobs.model is CompletedJob:
+            self._search_results(jobs, "job")
+        for model in (JobCursor, JobStep, JobDependency):
+            self._search_results(model.objects.filter(job_id__in=_ids(jobs)), "job")
+
+    def _search_results(self, rows: models.QuerySet[Any], kind: str) -> None:
+        """Search the fields of returned objects. A copy doesn't make its holder the person's."""
+        for key, results in read_typed_results(rows):
+            holder = (kind, key)
+            if results is None and holder not in self._found:
+                self.unreadable.add(f"{kind} {key}")
+            for job_id, result in (results or {}).items():
+                names = self._match_fields([result])
+                if names and holder != ("job", job_id):
+                    self._copies.add((holder, ("job", job_id)))
+                elif self._is_certain(names, holder):
+                    self._found.add(holder)
 
     def _has_tag(self, key: str) -> Q:
         return _any(Q(meta__contains={key: [tag]}) for tag in self.tags)
@@ -265,10 +293,23 @@ class Search:
         for name, wanted in self.arguments:
             if name in arguments and wanted.matches(arguments[name]):
                 return True
-            if any(map(wanted.matches, _read_fields(arguments, name))):
-                if _fold(name) not in _GENERIC_FIELDS:
-                    return True
-                self._doubtful.add(subject)
+        objects = [data for tag, data in map(split_tag, arguments.values()) if tag == TYPED]
+        return self._is_certain(self._match_fields(objects), subject)
+
+    def _match_fields(self, objects: list[Any]) -> set[str]:
+        """Return the names of the fields that have one of the arguments' values."""
+        return {
+            _fold(name)
+            for name, wanted in self.arguments
+            if any(map(wanted.matches, _read_fields(objects, name)))
+        }
+
+    def _is_certain(self, fields: set[str], subject: Subject) -> bool:
+        """Return whether these matching fields identify the person, and note any doubt."""
+        if fields.difference(_GENERIC_FIELDS):
+            return True
+        if fields:
+            self._doubtful.add(subject)
         return False
 
 
@@ -288,9 +329,8 @@ def read_payload(row: Any) -> tuple[Any, Iterable[object]]:
     return decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id), lost
 
 
-def _read_fields(arguments: dict[str, Any], name: str) -> Iterator[Any]:
-    """Yield the value of each field with this name, at any depth of the typed arguments."""
-    objects = [data for tag, data in map(split_tag, arguments.values()) if tag == TYPED]
+def _read_fields(objects: list[Any], name: str) -> Iterator[Any]:
+    """Yield the value of each field with this name, at any depth of the encoded objects."""
     for part in walk(objects):
         if isinstance(part, dict):
             yield from (value for field, value in part.items() if _fold(field) == _fold(name))

@@ -7,8 +7,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from django.db.models import Q, QuerySet
+from django.db.models import Q, QuerySet, TextField
+from django.db.models.functions import Cast
 
+from ...definitions.arguments.codec import UNKEPT
+from ...definitions.arguments.encryption import MARK
 from ...definitions.arguments.old_workers import unguard_value
 from ...definitions.attempts.sealing import (
     CURSOR,
@@ -20,6 +23,7 @@ from ...definitions.attempts.sealing import (
     is_sealed,
     parse_log,
 )
+from ...definitions.attempts.typed_results import is_typed
 from ...definitions.steps.values import Owner
 from ...models import CompletedJob, JobAttempt, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
@@ -160,6 +164,34 @@ def read_sealed_copies() -> Iterator[tuple[QuerySet[Any], list[Any] | None]]:
     for holder in _COPIES:
         for row in holder._replace(condition=Q(result__has_key="$encrypted")).read():
             yield holder.find(row), _read(holder, row)
+
+
+def read_typed_results(rows: QuerySet[Any]) -> Iterator[tuple[int, dict[int, Any] | None]]:
+    """Yield the id of the job or batch that has a row, and the returned objects in that row.
+
+    They are encoded, and under the id of the job that returned them. None means unreadable.
+    """
+    holder = next(holder for holder in HOLDERS if holder.model is rows.model)
+    column = "cursor" if rows.model is JobCursor else "result"
+    rows = rows.filter(holder.condition).alias(_stored=Cast(column, TextField()))
+    candidates = rows.filter(Q(_stored__contains=UNKEPT) | Q(_stored__contains=MARK))
+    for row in page_rows(candidates, _PAGE, holder.key):
+        yield getattr(row, holder.key), _read_typed(holder, row)
+
+
+def _read_typed(holder: Holder, row: Any) -> dict[int, Any] | None:
+    results = {}
+
+    def collect(value: Value) -> Any:
+        if value.seal is RESULT and is_typed(result := RESULT.unseal(value.job_id, value.stored)):
+            results[value.job_id] = result
+        return value.stored
+
+    try:
+        holder.rewrite(row, collect)
+    except UNREADABLE:
+        return None
+    return results
 
 
 def _read(holder: Holder, row: Any) -> list[Any] | None:
