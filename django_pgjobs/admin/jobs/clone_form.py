@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Collection, Mapping
+from enum import Enum
 from typing import Any, Final
 
 from django import forms
@@ -127,6 +128,10 @@ def _parameters_of(definition: JobDefinition) -> list[str]:
     return [one.name for one in parameters if one.kind is not inspect.Parameter.VAR_KEYWORD]
 
 
+def _hint_of(default: Any) -> str:
+    return str(default.value) if isinstance(default, Enum) else repr(default)
+
+
 def _field_of(
     name: str, original: dict[str, Any], definition: JobDefinition | None
 ) -> forms.CharField:
@@ -134,7 +139,7 @@ def _field_of(
     text = "" if value is None else text_of(value)
     parameter = definition.signature.parameters.get(name) if definition else None
     has_default = parameter is not None and parameter.default is not inspect.Parameter.empty
-    attrs = {"placeholder": repr(parameter.default)} if parameter and has_default else {}
+    attrs = {"placeholder": _hint_of(parameter.default)} if parameter and has_default else {}
     is_long = len(text) > _LINE or "\n" in text
     widget = forms.Textarea({**attrs, "rows": 4}) if is_long else forms.TextInput(attrs)
     return forms.CharField(label=name, initial=text, required=False, strip=False, widget=widget)

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import is_dataclass
+from dataclasses import fields, is_dataclass
 from enum import Enum, EnumType
 from functools import cache
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
-from .attributes import COLLECTIONS, Unhashables, inputs_of, is_model, is_root_model, to_data
+from .attributes import (
+    COLLECTIONS,
+    Unhashables,
+    inputs_of,
+    is_model,
+    is_root_model,
+    stored_name,
+    to_data,
+)
 from .catalogs import (
     aliases_of,
     catalog_of,
@@ -174,9 +182,17 @@ def by_name_option(model: Any) -> dict[str, bool]:
     )
 
 
+def input_fields(kind: Any) -> dict[str, Any]:
+    """Return the declarations of the fields that a class is constructed from, by name."""
+    if is_model(kind):
+        return dict(kind.model_fields)
+    return {field.name: field for field in fields(kind) if field.init}
+
+
 def unknown_field(kind: Any) -> Misfit:
     # The unknown name may be a key of what used to be a dict.
-    return Misfit(f"{kind.__name__} has no field for a part of the data.")
+    names = ", ".join(stored_name(kind, name) for name in input_fields(kind)) or "none"
+    return Misfit(f"{kind.__name__} has no field for a part of the data. Valid fields: {names}.")
 
 
 def _not_valid(data: Any, kind: Any) -> Misfit:

@@ -76,6 +76,10 @@ class EnteredFloat(float):
 
     text: str
 
+    def __str__(self) -> str:
+        # pydantic makes a Decimal from the str() of a float.
+        return self.text
+
 
 class _TypedName(str):
     """The start of a path that leads into Typed."""

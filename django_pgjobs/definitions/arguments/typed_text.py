@@ -164,12 +164,14 @@ def _split(text: str, member: Any) -> Any:
 
 def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
     values = [one.value if isinstance(one, Enum) else one for one in choices]
-    text = str(value).strip()
+    text = str(float(value) if isinstance(value, EnteredFloat) else value).strip()
     for fold in (str, str.casefold):
         for choice, plain in zip(choices, values, strict=True):
             if fold(text) in {fold(str(plain)), fold(getattr(choice, "name", str(plain)))}:
                 return plain
     for choice in choices:
+        if isinstance(choice, Enum) and text == f"{type(choice).__name__}.{choice.name}":
+            return choice.value
         if hasattr(choice, "label") and str(choice.label).casefold() == text.casefold():
             template = gettext_noop("%(value)s is a label. Write its value, %(choice)s.")
             raise ParseError(template, value, choice=repr(choice.value))
