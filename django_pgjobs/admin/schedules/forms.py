@@ -23,6 +23,7 @@ from ...definitions.arguments.encryption import (
     encrypted_names,
     upcast_arguments,
 )
+from ...definitions.arguments.generated import check_scheduled
 from ...definitions.arguments.inputs import from_person, from_schedule
 from ...definitions.arguments.payloads import decode_payload, decode_stored, encode_payload
 from ...definitions.arguments.typed_text import read_arguments, read_json
@@ -202,6 +203,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 arguments = read_arguments(definition.receiver, typed)
             is_same_job = self.instance.job_name == definition.name and not self._problem
             stored = decode_payload(json.dumps(self._payload)) if is_same_job else {}
+            check_scheduled(definition.receiver, arguments)
             arguments = from_person(definition.receiver, arguments, stored)
             arguments = from_schedule(
                 definition.receiver, definition.bind_again(arguments, stored)

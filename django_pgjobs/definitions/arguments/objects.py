@@ -41,6 +41,7 @@ __all__ = [
     "own_state",
     "rebuild",
     "rebuild_input",
+    "report_inexact",
     "to_data",
     "to_storable",
     "warn_of_inexact",
@@ -75,7 +76,7 @@ def to_storable(
     if not catalog.has_objects or _stays_plain(function, name, value, catalog):
         return value
     for problem in catalog.problems[:1]:
-        _report(function, name, f"may not arrive as it was passed: {problem}.")
+        report_inexact(function, name, f"may not arrive as it was passed: {problem}.")
     try:
         return _to_typed(function, name, value, catalog, is_result=is_result)
     except RecursionError:
@@ -283,7 +284,8 @@ def _details_of(error: Any) -> list[Any]:
     return []
 
 
-def _report(function: Callable[..., Any], name: str, problem: str) -> None:
+def report_inexact(function: Callable[..., Any], name: str, problem: str) -> None:
+    """Raise InvalidPayload with ``EXACT_TYPES``, and warn without it."""
     if get_settings().exact_types:
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)

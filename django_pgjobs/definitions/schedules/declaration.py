@@ -12,6 +12,7 @@ from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
 from ...parsing.tenants import plain_tenant, tenant_problems
 from ...policies import CatchUp, Overlap
+from ..arguments.generated import check_scheduled
 from ..arguments.inputs import from_schedule
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
@@ -167,6 +168,7 @@ def declared(
     try:
         bound = from_schedule(definition.receiver, definition.bind((), dict(arguments)))
         payload = encode_payload(bound, max_bytes=max_payload_bytes)
+        check_scheduled(definition.receiver, arguments)
     except InvalidPayload as error:
         raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error
     options = dataclasses.replace(

@@ -33,6 +33,7 @@ from ... import signals
 from ...definitions.arguments.codec import Typed
 from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
+from ...definitions.arguments.generated import check_attempt
 from ...definitions.arguments.inputs import from_scheduled_run
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import (
@@ -382,15 +383,19 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             f"The arguments of {job.job_name} have payload version {job.payload_version}, but "
             f"this process only supports versions up to {definition.payload_version}."
         )
-    arguments = read_arguments(
-        job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
-    )
-    arguments = definition.upcasted(arguments, job.payload_version)
-    if attempt.context.slot is not None:
-        arguments = from_scheduled_run(definition.receiver, arguments)
+    arguments = _read_current(definition, attempt)
     attempt.context.arguments = arguments
-    if Typed in map(type, arguments.values()):
-        attempt.context.arguments = definition.rebuilt(arguments)
+    is_outdated = job.payload_version < definition.payload_version
+    if is_outdated or Typed in map(type, arguments.values()):
+        built = definition.rebuilt(arguments)
+        check_attempt(
+            definition.receiver,
+            arguments,
+            built,
+            lambda: definition.rebuilt(_read_current(definition, attempt)),
+            is_converted=is_outdated or attempt.context.slot is not None,
+        )
+        attempt.context.arguments = built
     if error := find_rerun_error(job.job_name, job.meta):
         mark_final_error(attempt.context, error)
         raise error
@@ -400,6 +405,19 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
     if definition.lifecycle.acknowledges_early(definition.max_attempts):
         attempt.context.max_attempts = 1
+
+
+def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]:
+    """Return the job's arguments for this version of the code, with objects still as data."""
+    job = attempt.job
+    arguments = read_arguments(
+        job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
+    )
+    if definition.upcast is not None:
+        arguments = definition.upcasted(arguments, job.payload_version)
+    if attempt.context.slot is not None:
+        arguments = from_scheduled_run(definition.receiver, arguments)
+    return arguments
 
 
 def _enter(first: Attempt) -> None:

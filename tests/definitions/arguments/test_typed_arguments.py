@@ -326,7 +326,7 @@ def test_an_async_child_of_a_workflow(declare, seen):
     assert seen == [LINE]
 
 
-def test_schedules(take, storage, admin_client):
+def test_schedules(take, storage, inexact, admin_client):
     schedule(take, cron="@daily", arguments=ALL)
     synchronize(registry)
     assert not compare(registry).changed

@@ -1,0 +1,180 @@
+"""Find the values that a class generates, such as a random key, where no enqueue stores them.
+
+A schedule would give the same one to all of its runs, and a worker a new one to each attempt.
+``EXACT_TYPES`` refuses both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from copy import deepcopy
+from datetime import date, time
+from itertools import chain, repeat
+from typing import Any, Final
+from uuid import UUID
+
+from ...conf import get_settings
+from ...exceptions import InvalidPayload
+from .attributes import (
+    COLLECTIONS,
+    find_change,
+    has_fields,
+    is_model,
+    is_root_model,
+    state_of,
+    to_data,
+)
+from .builders import by_name_option, input_fields
+from .catalogs import SCALARS, aliases_of, catalog_of, lacks_objects
+from .codec import Typed, untagged
+from .inputs import Arguments, Receiver
+from .objects import edited, rebuild, report_inexact
+from .signatures import annotation_of
+
+#: As factories, these always give the same empty value.
+_CONSTANT_FACTORIES: Final = (dict, *COLLECTIONS, *SCALARS)
+
+_IN_SCHEDULE: Final = (
+    "leaves {field} to be generated, which a schedule can't do once for each run. Use context.uid "
+    "or context.slot in the handler, or give the field an explicit value. For a dataclass, "
+    "EXACT_TYPES takes that value only from a dict that you pass in place of the object."
+)
+_IN_ATTEMPT: Final = (
+    "has no stored value for {field}, so each attempt would generate its own. Use context.uid or "
+    "context.slot in the handler, or supply a stable value in upcast or the schedule."
+)
+
+
+def check_scheduled(receiver: Receiver, arguments: Arguments) -> None:
+    """Refuse, or warn of, the generated values in a schedule's arguments as they were given."""
+    if isinstance(receiver, type) and (field := _find_in_schema(receiver, arguments)):
+        report_inexact(receiver, "schema", _IN_SCHEDULE.format(field=field))
+    elif not is_model(receiver):
+        for name, given in arguments.items():
+            if field := _find_in_argument(receiver, name, given):
+                report_inexact(receiver, name, _IN_SCHEDULE.format(field=field))
+
+
+def check_attempt(
+    receiver: Receiver,
+    arguments: Arguments,
+    built: Arguments,
+    build_again: Callable[[], Arguments],
+    *,
+    is_converted: bool,
+) -> None:
+    """Refuse, or warn of, the ``built`` objects that would differ in the job's next attempt.
+
+    ``is_converted`` means that the arguments come from a schedule or ``upcast``, not an enqueue.
+    """
+    suspects = []
+    for name, value in arguments.items():
+        annotation = annotation_of(receiver, name)
+        field = None
+        if isinstance(value, Typed) and _has_factories(annotation):
+            field = next(_find_defaults(built[name], value, set()), None)
+        if not get_settings().exact_types:
+            if field:
+                report_inexact(receiver, name, _IN_ATTEMPT.format(field=field))
+        elif field or (is_converted and catalog_of(annotation).has_objects):
+            suspects.append(name)
+    # A waiting job is held back only on proof, because a factory may just read a setting.
+    copies = build_again() if suspects else {}
+    for name in suspects:
+        if where := find_change(built[name], copies.get(name)):
+            report_inexact(receiver, name, _IN_ATTEMPT.format(field=name + where))
+
+
+def _find_in_schema(schema: Any, arguments: Arguments) -> str | None:
+    if not _has_factories(schema):
+        return None
+    # Binding the arguments reports what is invalid.
+    with suppress(Exception):
+        data = {name: deepcopy(untagged(value)) for name, value in arguments.items()}
+        if is_model(schema):
+            instance = schema.model_validate(data, **by_name_option(schema))
+        else:
+            instance = schema(**data)
+        return next(_find_defaults(instance, arguments, set()), None)
+    return None
+
+
+def _find_in_argument(receiver: Receiver, name: str, given: Any) -> str | None:
+    annotation = annotation_of(receiver, name)
+    if not catalog_of(annotation).has_objects:
+        return None
+    field = next(_find_defaults(given, given, set()), None)
+    if field or not get_settings().exact_types:
+        return field
+    # Storing the argument reports what is invalid.
+    with suppress(InvalidPayload, RecursionError):
+        data = to_data(untagged(given))
+        if data == given and not lacks_objects(given, annotation):
+            # The annotation allows plain data, so nothing is built.
+            return None
+        typed = edited(receiver, name, data)
+        first = rebuild(receiver, name, deepcopy(typed))
+        if where := find_change(first, rebuild(receiver, name, deepcopy(typed))):
+            return name + where
+        return next(_find_defaults(first, given, set()), None)
+    return None
+
+
+def _find_defaults(value: Any, given: Any, seen: set[int]) -> Iterator[str]:
+    """Yield the fields in a value that a factory has generated, because ``given`` lacks them."""
+    given = untagged(given)
+    if has_fields(type(given)):
+        value = given
+    if not _is_container(value) or id(value) in seen:
+        return
+    seen.add(id(value))
+    if is_root_model(type(value)):
+        yield from _find_defaults(value.root, None if given is value else given, seen)
+    elif has_fields(type(value)):
+        yield from _find_in_object(value, given if isinstance(given, Mapping) else {}, seen)
+    else:
+        sources = chain(_items_of(given), repeat(None))
+        for item, source in zip(_items_of(value), sources, strict=False):
+            yield from _find_defaults(item, source, seen)
+
+
+def _find_in_object(instance: Any, given: Arguments, seen: set[int]) -> Iterator[str]:
+    kind = type(instance)
+    state = state_of(instance)
+    for name, info in input_fields(kind).items():
+        keys = [name, *aliases_of(info)] if is_model(kind) else [name]
+        sources = [given[key] for key in keys if key in given]
+        # A dataclass doesn't remember which of its fields were passed.
+        is_explicit = sources or (is_model(kind) and name in instance.model_fields_set)
+        if not is_explicit and _has_factory(info) and _may_vary(state.get(name)):
+            yield f"{kind.__name__}.{name}"
+        yield from _find_defaults(state.get(name), next(iter(sources), None), seen)
+
+
+def _may_vary(default: Any) -> bool:
+    """Judge a factory by its value. Only a mutable constant needs a factory at all."""
+    if not _is_container(default):
+        return True
+    return any(isinstance(item, date | time | UUID) for item in _items_of(default))
+
+
+def _is_container(value: Any) -> bool:
+    return isinstance(value, (dict, *COLLECTIONS)) or has_fields(type(value))
+
+
+def _items_of(value: Any) -> list[Any]:
+    if isinstance(value, dict):
+        return list(value.values())
+    return list(value) if isinstance(value, COLLECTIONS) else []
+
+
+def _has_factory(info: Any) -> bool:
+    # In pydantic's dataclasses, the default may be a Field().
+    factory = getattr(info.default, "default_factory", info.default_factory)
+    return callable(factory) and factory not in _CONSTANT_FACTORIES
+
+
+def _has_factories(annotation: Any) -> bool:
+    kinds = filter(has_fields, catalog_of(annotation).classes.values())
+    return any(_has_factory(info) for kind in kinds for info in input_fields(kind).values())
