@@ -26,10 +26,11 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
+from .attributes import OF_SENDGRID
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
 from .options import may_need_priority, options_of
-from .serialization import OF_SENDGRID, StoredMessage, check_size, serialize
+from .serialization import StoredMessage, check_size, serialize
 
 logger = logging.getLogger("django_pgjobs")
 

@@ -20,7 +20,6 @@ from decimal import Decimal
 from email.header import Header
 from email.headerregistry import Address
 from email.mime.base import MIMEBase
-from fnmatch import fnmatchcase
 from inspect import getattr_static
 from typing import Any, Final
 from uuid import UUID
@@ -36,8 +35,8 @@ from django.utils import timezone
 from django.utils.encoding import force_bytes
 from django.utils.functional import Promise
 
-from ..conf import get_settings
 from ..exceptions import InvalidPayload, PayloadTooLarge
+from .attributes import is_required
 from .rendering import copy_headers, differs_only_in_headers
 
 logger = logging.getLogger("django_pgjobs")
@@ -58,8 +57,6 @@ _OF_ANYMAIL: Final = (
     *("envelope_sender", "esp_extra", "metadata", "send_at", "tags", "template_id", "merge_data"),
     *("track_clicks", "track_opens", "merge_global_data", "merge_headers", "merge_metadata"),
 )
-#: django-sendgrid-v5 reads these objects.
-OF_SENDGRID: Final = ("personalizations", "mail_settings", "tracking_settings")
 _NOT_STORED: Final = ("connection", "anymail_status", "pgjobs_options")
 _PARSERS: Final[dict[str, Any]] = {
     "datetime": datetime.fromisoformat,
@@ -114,7 +111,7 @@ class StoredMessage(EmailMultiAlternatives):
         is_answered = getattr(vars(self).get("anymail_status"), "status", None)
         if not is_answered and name not in self._missed:
             # An AttributeError would let the backend use a default, and send a different message.
-            if _is_required(name):
+            if is_required(name):
                 raise InvalidPayload(
                     f"The backend needs the email's {name}, which isn't plain data. Use plain "
                     "data, or see PGJOBS['EMAIL_REQUIRED_ATTRIBUTES']."
@@ -197,11 +194,6 @@ class StoredMessage(EmailMultiAlternatives):
         return differs_only_in_headers(
             _parse(self._mime, is_legacy=False), _parse(plain, is_legacy=False)
         )
-
-
-def _is_required(name: str) -> bool:
-    patterns = (*OF_SENDGRID, *get_settings().email_required_attributes)
-    return any(fnmatchcase(name.lower(), pattern.lower()) for pattern in patterns)
 
 
 def serialize(message: EmailMessage, mime: bytes, needed: tuple[str, ...] = ()) -> str:

@@ -66,6 +66,25 @@ def test_a_site_declares_which_attributes_are_required(deliver, settings, name, 
     assert deliver(lambda message: getattr(message, name, None), **{name: object()}) == status
 
 
+def protect(message):
+    if user := look_for_user(message):
+        message.body = user.encrypt(message.body)
+
+
+def test_a_backend_that_encrypts_for_a_user_sends_no_plaintext(deliver, server):
+    assert (deliver(protect, user=object()), server.received) == ("dead", [])
+
+
+def test_a_backend_that_encrypts_delivers_mail_without_a_user(deliver):
+    assert deliver(protect, request=object()) == "completed"
+
+
+def test_a_declaration_also_applies_to_a_backend_that_encrypts(deliver, settings):
+    settings.PGJOBS = settings.PGJOBS | {"EMAIL_REQUIRED_ATTRIBUTES": ["*_key"]}
+
+    assert deliver(protect, user=object()) == "completed"
+
+
 def test_required_attributes_are_a_list_of_strings(deliver, settings):
     settings.PGJOBS = {"EMAIL_REQUIRED_ATTRIBUTES": [7]}
 
