@@ -169,9 +169,14 @@ groups:
 
       - alert: BreakerNotClosed
         # The join adds the reason as a label.
+        # The outbox's breakers count only while the health check reports one, which it doesn't for customers' receivers.
         expr: >
           (pgjobs_breaker_state{state!="closed"} == 1)
           * on (job, instance, shard, breaker) group_left (reason) pgjobs_breaker_info
+          unless on (job, shard, breaker) (
+            pgjobs_breaker_info{breaker=~"outbox/.*"}
+            unless on (job, shard) pgjobs_problem{kind="breaker", name=~"outbox(/.*)?"}
+          )
         labels:
           severity: ticket
         annotations:

@@ -157,6 +157,21 @@ tests:
             exp_annotations:
               summary: Queue default lost 12 attempts in ten minutes to dead workers or expired leases.
       - {eval_time: 28m, alertname: WorkersDie, exp_alerts: []}
+  - name: a receiver's breaker, first left out by the health check and then reported
+    interval: 1m
+    input_series:
+      - {series: 'pgjobs_breaker_state{breaker="outbox/a", state="open"}', values: 1x9}
+      - {series: 'pgjobs_breaker_info{breaker="outbox/a", reason="errors"}', values: 1x9}
+      - {series: 'pgjobs_problem{kind="breaker", name="bank"}', values: 1x9}
+      - {series: 'pgjobs_problem{kind="breaker", name="outbox/a"}', values: _x5 1x4}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: BreakerNotClosed, exp_alerts: []}
+      - eval_time: 7m
+        alertname: BreakerNotClosed
+        exp_alerts:
+          - exp_labels: {severity: ticket, breaker: outbox/a, state: open, reason: errors}
+            exp_annotations:
+              summary: "Circuit breaker outbox/a is open: errors"
   - name: a breaker that is open on one of two shards
     interval: 1m
     input_series:
