@@ -118,6 +118,10 @@ class Fault(StrEnum):
 
     #: The site's own code or settings. It says nothing about the target.
     SITE = "site"
+    #: Like SITE, but nothing was sent, and a deploy can fix it, so the event waits.
+    SETUP = "setup"
+    #: The broker works, but the topic is missing or forbidden, so the event waits.
+    TOPIC = "topic"
     #: The target works, but has refused this event, which uses its own attempts.
     EVENT = "event"
     #: The host works, but refuses everything that is sent to this URL.
@@ -125,6 +129,9 @@ class Fault(StrEnum):
     #: The target may be down.
     TARGET = "target"
 
+
+#: The faults that are always reported, and neither open nor close a breaker.
+OWN_FAULTS = frozenset({Fault.SITE, Fault.SETUP})
 
 #: A job that was in flight in this many lost processes is suspected of killing them.
 SUSPECT_AFTER = 2

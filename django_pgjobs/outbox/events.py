@@ -10,7 +10,8 @@ from typing import Any, Final
 from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import unpickled_with_defaults
-from ..definitions.attempts.faults import blaming_the_site
+from ..definitions.attempts.faults import blaming
+from ..states import Fault
 
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"
@@ -70,5 +71,5 @@ class Event:
         }
         if self.key is None or self.key == "":
             del attributes["subject"]
-        with blaming_the_site():
+        with blaming(Fault.SITE):
             return json.dumps(attributes, cls=_Encoder, ensure_ascii=False, separators=(",", ":"))

@@ -13,7 +13,7 @@ from typing import Any, Final, cast
 from django.core.exceptions import ImproperlyConfigured
 
 from ..definitions.attempts.chunks import ChunkedJob
-from ..definitions.attempts.faults import blame, blaming_the_site
+from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
 from ..producer.decorator import job
 from ..states import FOR_CUSTOMER, Fault
@@ -87,14 +87,14 @@ async def asend_events(jobs: list[ChunkedJob]) -> None:
 
 def _send(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
-        with blaming_the_site():
+        with blaming(Fault.SETUP):
             target = cast("Target", get_target(name))
         _record(jobs, target.send(_events_of(target, jobs)))
 
 
 async def _asend(name: str, jobs: Sequence[ChunkedJob]) -> None:
     with _failing_only(jobs):
-        with blaming_the_site():
+        with blaming(Fault.SETUP):
             target = cast("AsyncTarget", get_target(name))
         _record(jobs, await target.send(_events_of(target, jobs)))
 

@@ -33,13 +33,12 @@ _FLUSH_SECONDS: Final = 1
 #: How long a cluster may take to list its topics, before it counts as down.
 _LISTING_SECONDS: Final = 5
 
-#: The errors that are about one topic or one event.
+#: The errors that are about one event or its address.
 _REFUSALS: Final = (
     CorruptRecordException,
     InvalidTopicError,
     MessageSizeTooLargeError,
     RecordListTooLargeError,
-    TopicAuthorizationFailedError,
 )
 
 #: aiokafka raises these both for a missing topic and for a cluster that is down.
@@ -98,8 +97,10 @@ class Kafka(AsyncTarget):
         topics = await self._list_topics() if is_unclear else None
         for event, error in zip(events, errors, strict=True):
             is_missing = topics is not None and event.address not in topics
-            if error is not None and (is_missing or isinstance(error, _REFUSALS)):
+            if isinstance(error, _REFUSALS):
                 blame(error, Fault.EVENT)
+            elif error and (is_missing or isinstance(error, TopicAuthorizationFailedError)):
+                blame(error, Fault.TOPIC)
 
     async def _list_topics(self) -> set[str] | None:
         """Return the cluster's topics, or None if it doesn't respond."""

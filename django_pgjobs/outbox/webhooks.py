@@ -151,7 +151,7 @@ class Webhooks(Target):
                 try:
                     running[index] = self._start(events[index], changed)
                 except Exception as error:
-                    blame(error, Fault.SITE)
+                    blame(error, Fault.SETUP)
                     errors[index] = error
             elif running:
                 changed.wait(min(one.ends_at for one in running.values()) - monotonic())

@@ -101,7 +101,7 @@ class Ending:
     @property
     def is_refusal(self) -> bool:
         """Whether the service works, but refused this call. Its breaker counts a success."""
-        return self.fault is Fault.EVENT
+        return self.fault in {Fault.EVENT, Fault.TOPIC}
 
 
 @dataclass(frozen=True, slots=True)

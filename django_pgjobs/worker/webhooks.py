@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from ..schema.gate_names import host_breaker_of, url_breaker_of
-from ..states import EVENT_JOBS, FAILURES, FOR_CUSTOMER, URL_DIGEST, Fault
+from ..states import EVENT_JOBS, FAILURES, FOR_CUSTOMER, OWN_FAULTS, URL_DIGEST
 from ..store.finish import Ending
 from ..store.job_rows import ClaimedJob, UrlBreaker
 
@@ -27,7 +27,7 @@ def find_url_breaker(job: ClaimedJob) -> UrlBreaker | None:
 def with_blame(job: ClaimedJob, ending: Ending) -> Ending:
     """Return ``ending`` with the keyed breaker that may excuse it, and whether it is reported."""
     breaker = job.breaker
-    if ending.fault is Fault.SITE:
+    if ending.fault in OWN_FAULTS:
         breaker = None
     elif job.url_breaker and not job.url_breaker.is_host_open:
         breaker = job.url_breaker.name
@@ -40,7 +40,7 @@ def _new_mark(job: ClaimedJob, ending: Ending) -> bool | None:
     if ending.outcome not in FAILURES or FOR_CUSTOMER not in meta.get("data", {}):
         return None
     # An error that no target has returned, such as a middleware's, is the site's too.
-    is_own = ending.fault in {Fault.SITE, None}
+    is_own = ending.fault is None or ending.fault in OWN_FAULTS
     return None if is_own == ("own_error" in meta) else is_own
 
 

@@ -10,6 +10,7 @@ from django.db import connection as wrapper
 from django.urls import reverse
 
 from django_pgjobs import signals
+from django_pgjobs.definitions.attempts import faults
 from django_pgjobs.models import Breaker, CompletedJob
 from django_pgjobs.observability.samples import samples_of_statistics
 from django_pgjobs.observability.status.problems import Kind
@@ -38,6 +39,11 @@ class BadOnGone(Webhooks):
 class BadSend(Webhooks):
     def send(self, events):
         raise TimeoutError
+
+
+class BadSetup(Webhooks):
+    def __init__(self, name, **options):
+        raise ConnectionRefusedError
 
 
 @pytest.fixture
@@ -111,7 +117,7 @@ def test_the_latest_error_decides_who_is_to_blame(customers, receiver):
     wait("1s")
 
     customers()
-    wait("2h")
+    wait("2h", "2h")
 
     assert (event.status, problems()) == ("dead", set())
 
@@ -140,3 +146,43 @@ def test_a_customers_dead_event_is_seen_without_an_alert(
     assert "Dead webhooks to customers in the last 24 hours: 1." in page.text
     (notice,) = page.context["webhooks"]
     assert f"/{event.id}/" in admin_client.get(notice.url, follow=True).text
+
+
+@pytest.mark.usefixtures("original_settings")
+@pytest.mark.parametrize("backend", ["BadSecrets", "BadSetup"])
+def test_events_wait_for_the_site_to_be_fixed(configure, receiver, backend):
+    configure()
+    events = send(receiver.url(200), 6)
+    configure(BACKEND=f"{__name__}.{backend}")
+    wait("1s", "1h", "1h")
+
+    configure()
+    wait("1h", "1h")
+
+    assert {event.status for event in events} == {"completed"}
+
+
+def test_the_wait_for_a_fix_is_reported_and_bounded(customers, receiver, monkeypatch):
+    monkeypatch.setattr(faults, "_ATTEMPTS_AT_MOST", 5)
+    customers(BACKEND=f"{__name__}.BadSecrets")
+    (event,) = send(receiver.url(200))
+    wait("1s", "1h", "1h", "1h")
+    assert problems() == {Kind.FAILING}
+
+    wait("1h")
+
+    assert event.status == "dead"
+
+
+@pytest.mark.parametrize(
+    ("backend", "attempts", "data"),
+    [("BadSecrets", 1, {}), ("BadOnGone", 2, {}), ("Webhooks", 2, time(9, tzinfo=UTC))],
+    ids=["only attempt", "request sent", "bad data"],
+)
+def test_other_own_errors_do_not_wait_for_a_fix(configure, receiver, backend, attempts, data):
+    configure(BACKEND=f"{__name__}.{backend}", MAX_ATTEMPTS=attempts)
+    event = publish("placed", data, to="customers", address=receiver.url(410))
+
+    wait("1s", "1h")
+
+    assert event.status == "dead"

@@ -11,6 +11,7 @@ from django_pgjobs.outbox import publish
 from django_pgjobs.testing import run_jobs
 
 from .kafka_proxy import KafkaProxy
+from .webhooks import wait
 
 pytestmark = [
     pytest.mark.django_db(transaction=True),
@@ -22,7 +23,12 @@ pytestmark = [
 @pytest.fixture
 def proxy(broker, settings):
     with KafkaProxy(broker.settings["SERVERS"]) as proxy:
-        target = {"SERVERS": proxy.address, "TIMEOUT": 2, "MAX_REQUEST_SIZE": 5000}
+        target = {
+            "SERVERS": proxy.address,
+            "TIMEOUT": 2,
+            "MAX_REQUEST_SIZE": 5000,
+            "MAX_ATTEMPTS": 2,
+        }
         settings.PGJOBS = {"OUTBOX": {"events": broker.settings | target}}
         yield proxy
 
@@ -60,3 +66,23 @@ def test_a_cluster_that_goes_down_is_not_taken_for_a_missing_topic(proxy):
     proxy.fatal = b"prices"
 
     assert fail_five()
+
+
+@pytest.mark.parametrize("fault", ["missing", "forbidden"])
+def test_events_wait_for_their_topic(proxy, fault):
+    events = [publish("prices", 1, to="events") for _ in range(5)]
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(proxy, fault, b"prices")
+        wait("1s", "1h")
+
+    wait("1h", "1h")
+
+    assert {event.status for event in events} == {"completed"}
+
+
+def test_an_oversized_event_does_not_wait_for_a_fix(proxy):
+    event = publish("prices", "x" * 6000, to="events")
+
+    wait("1s", "1h")
+
+    assert event.status == "dead"

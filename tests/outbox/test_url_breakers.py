@@ -97,3 +97,15 @@ def test_a_url_cannot_be_read_or_guessed_from_its_breakers_name(receiver, settin
 
     assert len(opened()) == 2
     assert "secret0" not in f"{opened()} {caplog.text}"
+
+
+def test_blocked_events_are_delivered_after_the_secret_key_changes(receiver, settings):
+    receiver.outage = "403"
+    addresses = urls(receiver, 200, 1) * 5
+    events = deliver(*addresses) + deliver(*addresses)
+    settings.SECRET_KEY = "rotated"
+    receiver.outage = None
+
+    wait("2h", "31s")
+
+    assert {event.status for event in events} == {"completed"}

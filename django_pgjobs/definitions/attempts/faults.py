@@ -14,6 +14,9 @@ from ...states import Fault
 
 _MARK: Final = "_pgjobs_fault"
 
+#: The most attempts that an event gets while it waits for a fix.
+_ATTEMPTS_AT_MOST: Final = 1_000
+
 
 def fault_of(error: BaseException) -> Fault | None:
     """Return what an error was blamed on, if anything."""
@@ -28,10 +31,21 @@ def blame(error: BaseException, fault: Fault) -> None:
 
 
 @contextmanager
-def blaming_the_site() -> Iterator[None]:
+def blaming(fault: Fault) -> Iterator[None]:
     """Mark any error of a block that doesn't contact the target."""
     try:
         yield
     except Exception as error:
-        blame(error, Fault.SITE)
+        blame(error, fault)
         raise
+
+
+def extended_attempts(error: BaseException, *, attempt: int, max_attempts: int) -> int | None:
+    """Return a higher ``max_attempts`` if an event that waits for a fix has only one left.
+
+    No breaker protects such an event. Its failures must count, or health wouldn't report them.
+    """
+    awaits_fix = fault_of(error) in {Fault.SETUP, Fault.TOPIC}
+    if awaits_fix and attempt + 1 == max_attempts and max_attempts < _ATTEMPTS_AT_MOST:
+        return max_attempts + 1
+    return None

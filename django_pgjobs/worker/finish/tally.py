@@ -19,7 +19,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
 from ...schema.gate_names import BREAKER
-from ...states import Fault, Outcome
+from ...states import OWN_FAULTS, Fault, Outcome
 from ...store.breakers import (
     Outcomes,
     change_breaker,
@@ -250,7 +250,7 @@ def _calls_of(outcome: AttemptOutcome) -> list[bool]:
     """Return whether each call that an attempt stands for has failed. A wait is not a call."""
     if not isinstance(outcome, Ending) or outcome.is_refusal:
         return [False]
-    if outcome.fault is Fault.SITE:
+    if outcome.fault in OWN_FAULTS:
         return []
     return [False] * outcome.successful_calls + [True] * _is_failure(outcome)
 

@@ -29,7 +29,7 @@ from ....definitions.attempts.errors import (
     storable,
     traceback_of,
 )
-from ....definitions.attempts.faults import fault_of
+from ....definitions.attempts.faults import extended_attempts, fault_of
 from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
 from ....definitions.attempts.refusals import describe_unbuilt
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
@@ -199,6 +199,9 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         traceback=with_stderr(traceback_of(error), error, attempt.context),
         fingerprint=_fingerprint(definition, error),
         fault=fault_of(error),
+        max_attempts=extended_attempts(
+            error, attempt=attempt.context.attempt, max_attempts=attempt.context.max_attempts
+        ),
     )
     # Another framework has already acted on its task's error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):
