@@ -118,6 +118,8 @@ class JobDefinition:
     context_parameter: str | None = dataclasses.field(init=False)
     is_async: bool = dataclasses.field(init=False)
     signature: inspect.Signature = dataclasses.field(init=False)
+    #: The schema or else the handler: its annotations describe the arguments.
+    receiver: Callable[..., Any] = dataclasses.field(init=False, repr=False)
     key_policy: KeyPolicy | None = dataclasses.field(init=False, repr=False)
     _takes_default_timeout: bool = dataclasses.field(init=False, repr=False)
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
@@ -132,6 +134,7 @@ class JobDefinition:
         make_plain(self)
         object.__setattr__(self, "former_names", _plain_names(self.former_names))
         check_function(self.name, self.function)
+        object.__setattr__(self, "receiver", self.schema or self.function)
         signature, context_parameter = _signature_of(self)
         check_signature(self.name, signature)
         is_unlimited = self.timeout is None and self.progress_timeout is None
@@ -186,11 +189,6 @@ class JobDefinition:
     def runs_at_most_once(self) -> bool:
         """Whether this is a Celery task that is acknowledged early. Kept for compatibility."""
         return self.is_foreign and self.max_attempts == 1
-
-    @property
-    def receiver(self) -> Callable[..., Any]:
-        """The schema or else the handler: its annotations describe the arguments."""
-        return self.schema or self.function
 
     @property
     def takes_context(self) -> bool:

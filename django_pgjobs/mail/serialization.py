@@ -70,7 +70,7 @@ _PARSERS: Final[dict[str, Any]] = {
 _LONG_TEXT: Final = 10_000
 
 
-class DroppedAttribute(AttributeError):
+class DroppedAttribute(InvalidPayload, AttributeError):
     """A backend read an attribute that couldn't be stored. No retry will have it either."""
 
 

@@ -105,8 +105,9 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
-    job.given = given_options(options) if job.idempotency_key else None
-    note_origin(job, definition, options)
+    if job.idempotency_key:
+        job.given = given_options(options)
+        note_origin(job, definition, options)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:

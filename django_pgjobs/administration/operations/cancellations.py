@@ -149,7 +149,7 @@ def _spare_own_replacements(ids: list[JobId]) -> None:
     """Let a handler that has replaced its own job cancel that job, and keep the new one."""
     if (caller := running_job()) is None:
         return
-    if replaced := rerun_state(caller).replaced_ids.intersection(ids):
+    if replaced := [job_id for job_id in ids if job_id in rerun_state(caller).replaced_ids]:
         unlink_next_runs(get_connection(), find_next_runs(get_connection(), replaced))
 
 

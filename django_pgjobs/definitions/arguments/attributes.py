@@ -55,7 +55,7 @@ def field_names(kind: Any) -> list[str]:
 
 def state_of(instance: Any) -> dict[str, Any]:
     """Return all attributes of an object by name, except its cached properties."""
-    kind = type(instance)
+    kind: type = type(instance)
     ignored = _caches_of(kind)
     attributes = getattr(instance, "__dict__", {})
     state = {name: item for name, item in attributes.items() if name not in ignored}
@@ -96,7 +96,8 @@ def set_attribute(instance: Any, name: str, value: Any) -> None:
 
 def forget_caches(instance: Any) -> None:
     """Drop the values of cached properties, which a constructor may have read."""
-    for name in _caches_of(type(instance)):
+    kind: type = type(instance)
+    for name in _caches_of(kind):
         getattr(instance, "__dict__", {}).pop(name, None)
 
 

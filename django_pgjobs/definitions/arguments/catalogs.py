@@ -184,7 +184,8 @@ def _can_store(kind: Any, owner: Any, name: str) -> bool:
     info = owner.model_fields[name]
     validators = owner.__pydantic_decorators__.field_validators.values()
     is_validated = any(name in validator.info.fields for validator in validators)
-    is_annotated = bool(info.metadata) or Annotated in map(get_origin, get_args(info.annotation))
+    origins = [get_origin(part) for part in get_args(info.annotation)]
+    is_annotated = bool(info.metadata) or Annotated in origins
     return is_validated or is_annotated or adapter_of(kind) is not None
 
 
@@ -218,7 +219,8 @@ def has_type(value: Any, annotation: Any) -> bool:  # noqa: PLR0911
     if is_typed_dict(kind):
         hints = hints_of(kind)
         return type(value) is dict and all(has_type(value[key], hints.get(key)) for key in value)
-    if not isinstance(value, float | int if kind is float else kind):
+    accepted: Any = float | int if kind is float else kind
+    if not isinstance(value, accepted):
         return False
     if parts and isinstance(value, dict):
         return all(has_type(key, parts[0]) and has_type(value[key], parts[-1]) for key in value)

@@ -110,9 +110,9 @@ def _extend_overdue(streak: Streak, *, at: float, lag: float, run_time: float) -
     return replace(streak, count=streak.count + 1, at=at, period=period)
 
 
-def find_rerun_error(name: str, meta: str | None) -> TooManyReruns | None:
+def find_rerun_error(name: str, meta: str) -> TooManyReruns | None:
     """Return the error of a job that must not start, because its streak has reached the limit."""
-    if meta is None or RERUNS not in meta or streak_in(meta).count < RERUN_LIMIT:
+    if RERUNS not in meta or streak_in(meta).count < RERUN_LIMIT:
         return None
     return TooManyReruns(
         f"{name} has enqueued itself {RERUN_LIMIT} times in a row through save(), a signal "

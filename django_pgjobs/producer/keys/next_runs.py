@@ -37,7 +37,7 @@ from .origins import Origin, find_origin, own_caller
 
 def note_origin(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
     """Mark a job with what becomes of it, should the running job turn out to have its key."""
-    if not job.idempotency_key or job.dependencies or (caller := own_caller(definition)) is None:
+    if job.dependencies or (caller := own_caller(definition)) is None:
         return
     if options.allow_rerun:
         job.may_be_next_run = job.key_policy is None

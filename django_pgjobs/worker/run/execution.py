@@ -53,6 +53,7 @@ from ...definitions.attempts.results import has_exact_outcomes
 from ...definitions.attempts.timeouts import Overtime, has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
+from ...definitions.schedules.slots import slot_of
 from ...exceptions import JobInterrupted, JobTimeout, NewerPayload, StorageUnavailable, UnknownJob
 from ...producer.keys.origins import noting_hooks
 from ...store.finish import start_attempts
@@ -396,7 +397,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
             is_converted=is_outdated or attempt.context.slot is not None,
         )
         attempt.context.arguments = built
-    if error := find_rerun_error(job.job_name, job.meta):
+    if job.meta and (error := find_rerun_error(job.job_name, job.meta)):
         mark_final_error(attempt.context, error)
         raise error
     reruns = rerun_state(attempt.context)
@@ -415,7 +416,7 @@ def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]
     )
     if definition.upcast is not None:
         arguments = definition.upcasted(arguments, job.payload_version)
-    if attempt.context.slot is not None:
+    if slot_of(job.meta) is not None:
         arguments = from_scheduled_run(definition.receiver, arguments)
     return arguments
 
