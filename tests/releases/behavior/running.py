@@ -20,7 +20,7 @@ from tools.postgres_binaries import home
 PROGRAMS = ["tests/acceptance", "tests/docs", "tests/example"]
 
 #: The only reasons for which a released test may fail.
-KINDS = ("corrected_result", "private_import")
+KINDS = ("corrected_result", "private_import", "addition")
 
 _HERE = Path(__file__).parent
 _LISTED = tomllib.loads((_HERE / "exceptions.toml").read_text(encoding="utf-8"))
@@ -49,6 +49,8 @@ def stage(release, folder, listed=()):
         source = path.read_text(encoding="utf-8")
         for old, new in _LISTED["moved"].items():
             source = source.replace(f"from django_pgjobs.{old}", f"from django_pgjobs.{new}")
+        for old, new in _LISTED["renamed"].items():
+            source = source.replace(old, new)
         path.write_text(source, encoding="utf-8")
     return folder
 
