@@ -453,7 +453,9 @@ def test_upcast_gets_only_older_versions(version, left):
     assert definition.upcasted({"left": "stored"}, version) == {"left": left}
 
 
-def test_upcast_turns_no_plain_value_into_an_object():
+def test_upcast_turns_no_plain_value_into_an_object(settings):
+    settings.PGJOBS = {"EXACT_TYPES": False}
+
     def draw(start: Point, end: Point, width: int): ...
 
     definition = define(draw, payload_version=2, upcast=lambda old, version: old | {"width": 1})

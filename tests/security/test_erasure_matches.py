@@ -311,7 +311,8 @@ def test_sealed_results_without_a_job_are_erased(celery, settings):
 
 class TestLists:
     @pytest.fixture
-    def erase_list(self, monkeypatch):
+    def erase_list(self, monkeypatch, settings):
+        settings.PGJOBS = {**settings.PGJOBS, "STRICT_ERASURE_LISTS": False}
         collect.enqueue(email=ANN)
         collect.enqueue(name="Ann Lee")
         collect.enqueue(email="bob@example.com", by="email", subject="Spring Sale", to="Kunden")
