@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
@@ -17,6 +17,7 @@ from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.refusals import public_reason
 from ...policies import ON_TIME
 from ...schema.gate_names import BREAKER, LIMIT
+from ...states import EXPIRED
 from ...store.breakers import BreakerState, read_breakers
 from ...store.execute import Executor
 from ...store.maintenance.database_state import DatabaseState, read_database_state
@@ -57,6 +58,7 @@ from .causes import capped, fold
 from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
     dead_jobs_problem,
+    key_of_cause,
     late_tenant_jobs,
     problems_of_queues,
     problems_of_refused_jobs,
@@ -168,6 +170,8 @@ class Symptoms:
         unserved = [one for one in self.queues if one.pending and not one.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
             *(key_of("error", one.job_name, one.fingerprint or "") for one in errors),
+            # A further cause gets the plain key when the first is gone, which is no recovery.
+            *(key_of_cause(jobs) for jobs in self.dead if jobs.fingerprint == EXPIRED),
             *(key_of("queue", one.queue_name) for one in unserved),
         }
 
@@ -192,7 +196,7 @@ class Symptoms:
             *problems_of_shutdowns(backlog.failures),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *map(unsynced_schedules_problem, self.unsynced),
-            *problems_of_breakers(breakers, self.held, backlog.failures),
+            *problems_of_breakers(breakers, self.held, backlog),
             *problems_of_partitions(self.strays, self.vitals, self.database),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
@@ -392,8 +396,16 @@ def _read_dead_jobs(
     )
 
 
-def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
-    return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
+def _unmuted(dead: Collection[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
+    # A mute has counted the events that died of age together, whatever their errors.
+    totals: Counter[tuple[str, str | None]] = Counter()
+    for jobs in dead:
+        totals[jobs.job_name, jobs.fingerprint] += jobs.jobs
+    return [
+        jobs
+        for jobs in dead
+        if not is_muted(jobs.fingerprint, totals[jobs.job_name, jobs.fingerprint], muted)
+    ]
 
 
 # The rows of a health report as plain values for JSON, with durations in seconds.

@@ -218,6 +218,11 @@ def renamed_job_advice(name: str) -> str:
     return advice
 
 
+def key_of_cause(jobs: DeadJobs) -> str:
+    """Return a key that tells dead jobs from those with their fingerprint and another error."""
+    return key_of("error", jobs.job_name, jobs.fingerprint, jobs.error_class)
+
+
 def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job is dead: %(error)s.",
@@ -226,6 +231,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     )
     count = counted(jobs.jobs, has_more=jobs.has_more)
     error = error_name(jobs.error_class, jobs.fingerprint)
+    key = key_of("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
     retry = _("To retry the rest: manage.py pgjobs_reschedule --job %(name)s --status retrying")
     return describe(
@@ -237,7 +243,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         *advice,
         retry % {"name": jobs.job_name} if latest and latest.jobs else "",
         kind=Kind.DEAD_JOBS,
-        key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
+        key=key_of_cause(jobs) if jobs.is_further_cause else key,
         message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",

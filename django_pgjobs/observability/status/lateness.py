@@ -31,6 +31,7 @@ from .problems import COUNT_AT_MOST
 GATES_EACH: Final = 500
 BLOCKERS_EACH: Final = 10
 _ATTEMPTS_EACH: Final = 200
+_KEYS_EACH: Final = 20
 ROWS_AT_MOST: Final = 1_000
 
 #: How far back to read failures and finished members, and the run times of a weekly job.
@@ -70,6 +71,7 @@ class Backlog:
         usual: by name, the usual run times of the jobs in ``runs``.
         missing: the names that schedules enqueue, and that no job has.
         excused: the gates of the open breakers that are only a customer's problem.
+        key_errors: by declared breaker, the errors of the jobs that its reported keys block.
     """
 
     blocked: list[stuck.BlockedJobs] = field(default_factory=list)
@@ -83,6 +85,7 @@ class Backlog:
     skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
     missing: list[stuck.ScheduledName] = field(default_factory=list)
     excused: Collection[str] = ()
+    key_errors: dict[str, list[stuck.GateError]] = field(default_factory=dict)
 
 
 def read_backlog(
@@ -119,7 +122,24 @@ def read_backlog(
         skipped=skipped,
         missing=[one for one in scheduled if _is_missing(one.job_name, failures)],
         excused=excused,
+        key_errors=_read_key_errors(connection, shown, excused, since),
     )
+
+
+def _read_key_errors(
+    connection: Executor, shown: list[BreakerState], excused: Collection[str], since: datetime
+) -> dict[str, list[stuck.GateError]]:
+    by_declared: defaultdict[str, list[str]] = defaultdict(list)
+    for breaker in shown:
+        gate = BREAKER + breaker.name
+        if breaker.keyed_by and gate not in excused:
+            by_declared[breaker.keyed_by].append(gate)
+    return {
+        name: stuck.list_gate_errors(
+            connection, gates[:_KEYS_EACH], since=since, most=BLOCKERS_EACH
+        )
+        for name, gates in by_declared.items()
+    }
 
 
 def _find_excused(connection: Executor, breakers: list[BreakerState]) -> set[str]:

@@ -9,10 +9,10 @@ from typing import Final
 
 from ...definitions.attempts.errors import was_refused
 from ...schema.gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
-from ...states import JobStatus
+from ...states import EVENT_JOBS, JobStatus
 from ...store.breakers import BreakerState
 from ...store.monitoring.queues import QueueState
-from ...store.monitoring.stuck import BlockedJobs, Blocker, LongRun
+from ...store.monitoring.stuck import BlockedJobs, Blocker, Failures, LongRun
 from ...store.pauses import JobPauseState
 from . import stuck_problems as report
 from .lateness import (
@@ -116,11 +116,20 @@ class Tracer:
                 self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
-        guards = {name: key_of("breaker", one.name) for one in breakers for name in one.job_names}
+        guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}
         for one in self._backlog.failures:
             if one.jobs and one.fingerprint not in muted and not was_refused(one.fingerprint):
-                problem = replace(report.failing_problem(one), cause=guards.get(one.job_name, ""))
+                problem = report.failing_problem(one)
+                if (guard := guards.get(one.job_name)) and self._may_explain(guard, one):
+                    problem = replace(problem, cause=key_of("breaker", guard))
                 self._suspect(problem, [one.job_name], is_proven=keeps_failing(one))
+
+    def _may_explain(self, breaker: str, failures: Failures) -> bool:
+        """All outbox targets share their job names, so there the error has to match too."""
+        errors = self._backlog.key_errors.get(breaker)
+        if failures.job_name not in EVENT_JOBS or not errors:
+            return True
+        return any(error.fingerprint == failures.fingerprint for error in errors)
 
     def _suspect(self, problem: Problem, jobs: Sequence[int | str], *, is_proven: bool) -> None:
         self._suspects[problem.key] = problem

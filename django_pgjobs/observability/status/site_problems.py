@@ -18,7 +18,7 @@ from ...store.breakers import BreakerState
 from ...store.maintenance.database_state import DatabaseState, ServerState
 from ...store.monitoring.gates import HeldJobs
 from ...store.monitoring.queues import QueueState
-from ...store.monitoring.stuck import Failures
+from ...store.monitoring.stuck import Failures, GateError
 from ...store.monitoring.workers import (
     OVERDUE_AT_MOST,
     UnresponsiveWorker,
@@ -32,6 +32,7 @@ from ..database.table_checks import advice_on_partitions, check_tables
 from ..durations import duration
 from ..jobs.holds import reason_of
 from .job_problems import error_name, in_release
+from .lateness import Backlog
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
 
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
@@ -169,7 +170,7 @@ def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
 
 
 def problems_of_breakers(
-    breakers: Sequence[BreakerState], held: Mapping[str, HeldJobs], failures: Sequence[Failures]
+    breakers: Sequence[BreakerState], held: Mapping[str, HeldJobs], backlog: Backlog
 ) -> Iterator[Problem]:
     """Yield a problem for each breaker that is not closed. A keyed breaker's keys share one."""
     opened: defaultdict[str, list[BreakerState]] = defaultdict(list)
@@ -180,11 +181,22 @@ def problems_of_breakers(
     for declared, states in opened.items():
         whole = [state for state in states if state.keyed_by is None] or states
         problem = _open_keys(declared, whole, held) if whole[1:] else _open_breaker(whole[0], held)
-        errors = [one for one in failures if one.job_name in job_names.get(declared, ())]
+        names = job_names.get(declared, ())
+        failures = [failure for failure in backlog.failures if failure.job_name in names]
+        errors: Sequence[Failures | GateError] = failures
+        if whole[0].keyed_by:
+            errors = backlog.key_errors.get(declared) or _shared_by_all_keys(failures)
         yield _with_error(replace(problem, key=key_of("breaker", declared)), errors)
 
 
-def _with_error(problem: Problem, failures: Iterable[Failures]) -> Problem:
+def _shared_by_all_keys(failures: Sequence[Failures]) -> list[Failures]:
+    """Return the failures if all have one class, without messages, which may be another key's."""
+    if len({failure.error_class for failure in failures}) > 1:
+        return []
+    return [replace(failure, message="") for failure in failures]
+
+
+def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> Problem:
     """Add the latest error of a breaker's jobs, unless it is much older than the problem."""
     latest = min(failures, key=lambda one: one.last_age, default=None)
     if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:

@@ -30,6 +30,7 @@ class DeadJobs:
         last_age: the time since the last of them died.
         is_redrivable: False if each was erased or superseded, or a completed job holds its key.
         has_more: the bound was reached.
+        is_further_cause: they are events that died of age, after others did with another error.
     """
 
     fingerprint: str | None
@@ -41,6 +42,7 @@ class DeadJobs:
     last_age: timedelta
     is_redrivable: bool = True
     has_more: bool = False
+    is_further_cause: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,9 @@
 -- Expected errors can fill the latest dead jobs. The others are then found by two ranges of fingerprints,
 -- which an index can serve, unlike an inequality.
 --
+-- Events that died of age share a fingerprint, so the class of their last error tells them apart. Those without one
+-- only waited, as behind a breaker. They count for the earliest error, so that one outage is one group.
+--
 -- Returns one row per group; see DeadJobs for the columns.
 -- Index   jobs_completed_unsuccessful, in every partition
 WITH recent AS NOT MATERIALIZED (
@@ -20,6 +23,25 @@ WITH recent AS NOT MATERIALIZED (
 ),
 unread AS MATERIALIZED (
     SELECT recent.id FROM recent ORDER BY recent.id DESC LIMIT 1 OFFSET %(most)s::integer
+),
+found AS (
+    SELECT @death_columns(latest)
+    FROM (SELECT @death_columns(recent) FROM recent ORDER BY recent.id DESC LIMIT %(most)s::integer) AS latest
+    WHERE latest.fingerprint IS DISTINCT FROM @expected()
+    UNION ALL
+    SELECT @death_columns(recent)
+    FROM recent
+    WHERE EXISTS (SELECT FROM unread)
+        AND (recent.fingerprint < @expected() OR recent.fingerprint > @expected())
+        -- The sum keeps the planner from walking the ids again.
+        AND recent.id + 0 <= (SELECT unread.id FROM unread)
+    LIMIT %(most)s::integer
+),
+dead AS (
+    SELECT @death_columns(found),
+        CASE WHEN found.fingerprint = @expired() THEN nullif(found.error_class, first_value(found.error_class) OVER alike) END AS further_error
+    FROM found
+    WINDOW alike AS (PARTITION BY found.fingerprint, found.job_name ORDER BY found.error_class IS NULL, found.completed_at, found.id)
 )
 SELECT dead.fingerprint,
     dead.job_name,
@@ -36,22 +58,12 @@ SELECT dead.fingerprint,
             ELSE @finished_holder(dead.tenant_id, dead.job_name, dead.idempotency_key, %(since)s::timestamptz) IS NULL
         END
     ) AS is_redrivable,
-    sum(count(*)) OVER () >= %(most)s::integer AS has_more
-FROM (
-    SELECT @death_columns(latest)
-    FROM (SELECT @death_columns(recent) FROM recent ORDER BY recent.id DESC LIMIT %(most)s::integer) AS latest
-    WHERE latest.fingerprint IS DISTINCT FROM @expected()
-    UNION ALL
-    SELECT @death_columns(recent)
-    FROM recent
-    WHERE EXISTS (SELECT FROM unread)
-        AND (recent.fingerprint < @expected() OR recent.fingerprint > @expected())
-        -- The sum keeps the planner from walking the ids again.
-        AND recent.id + 0 <= (SELECT unread.id FROM unread)
-    LIMIT %(most)s::integer
-) AS dead
+    sum(count(*)) OVER () >= %(most)s::integer AS has_more,
+    dead.further_error IS NOT NULL AS is_further_cause
+FROM dead
 GROUP BY dead.fingerprint,
-    dead.job_name
+    dead.job_name,
+    dead.further_error
 ORDER BY count(*) DESC,
     dead.job_name
 LIMIT %(limit)s::integer

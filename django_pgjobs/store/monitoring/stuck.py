@@ -117,6 +117,18 @@ class Failures:
 
 
 @dataclass(frozen=True, slots=True)
+class GateError:
+    """An error of the jobs that are blocked at ``gate``, which last occurred ``last_age`` ago."""
+
+    gate: str
+    fingerprint: str
+    error_class: str | None
+    message: str
+    release: str
+    last_age: timedelta
+
+
+@dataclass(frozen=True, slots=True)
 class QuietBatch:
     """An unfinished batch in which no job has finished for ``age``."""
 
@@ -171,6 +183,14 @@ def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
     """Return the running jobs that may be hung."""
     params = {"target": TARGET, "limit": limit}
     return fetch_rows(connection, "observe/list_long_runs", params, LongRun)
+
+
+def list_gate_errors(
+    connection: Executor, gates: Collection[str], *, since: datetime, most: int
+) -> list[GateError]:
+    """Return the recent errors of the jobs that are blocked at gates."""
+    params = {"gates": sorted(gates), "since": since, "most": most}
+    return fetch_rows(connection, "observe/list_gate_errors", params, GateError) if gates else []
 
 
 def list_failures(

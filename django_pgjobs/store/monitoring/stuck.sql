@@ -204,6 +204,40 @@ ORDER BY job.locked_at, job.id
 LIMIT %(limit)s::integer
 
 
+-- observe/list_gate_errors: list the recent errors of the jobs that are blocked at gates.
+--
+-- gates  text[]       values of held_by
+-- since  timestamptz  only attempts that finished after this time
+-- most   int          read this many jobs at each gate, the most claimed first, and this many attempts of each
+--
+-- Returns the latest attempt for each gate and fingerprint; see GateError for the columns.
+-- Index   jobs_active_held_by, job_attempts_pkey
+SELECT DISTINCT ON (asked.gate, attempt.fingerprint) asked.gate,
+    attempt.fingerprint,
+    attempt.error_class,
+    coalesce(substr(attempt.error_message, 1, 300), '') AS message,
+    attempt.release,
+    statement_timestamp() - attempt.finished_at AS last_age
+FROM unnest(%(gates)s::text[]) AS asked (gate)
+CROSS JOIN LATERAL (
+    SELECT jobs_active.id
+    FROM jobs_active
+    WHERE jobs_active.held_by = asked.gate
+    ORDER BY jobs_active.max_attempts = 1 DESC, jobs_active.claims DESC, jobs_active.id DESC
+    LIMIT %(most)s::integer
+) AS job
+CROSS JOIN LATERAL (
+    SELECT job_attempts.fingerprint, job_attempts.error_class, job_attempts.error_message, job_attempts.release, job_attempts.finished_at
+    FROM job_attempts
+    WHERE job_attempts.job_id = job.id
+        AND job_attempts.finished_at > %(since)s::timestamptz
+    ORDER BY job_attempts.claim DESC
+    LIMIT %(most)s::integer
+) AS attempt
+WHERE attempt.fingerprint IS NOT NULL
+ORDER BY asked.gate, attempt.fingerprint, attempt.finished_at DESC
+
+
 -- observe/list_failures: group recent failed attempts by error and job name, with the jobs that are still being retried.
 --
 -- since     timestamptz  only attempts that finished after this time
