@@ -1,0 +1,73 @@
+"""The outbox guide's recipe for the secrets of customers whose keys are UUIDs."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from uuid import uuid4
+
+import pytest
+from django.db import connection as wrapper
+from django.db import models
+from django.test.utils import isolate_apps
+
+from django_pgjobs import tenant_number
+from django_pgjobs.outbox.webhooks import Webhooks
+from tests.docs.blocks import DOCS, blocks_of
+from tests.outbox.webhooks import configure, receiver, send, start_receiver, wait
+
+__all__ = ["configure", "receiver", "start_receiver"]
+
+pytestmark = pytest.mark.django_db
+
+
+@pytest.fixture
+def customer(configure, receiver, monkeypatch):
+    with isolate_apps("tests.app"):
+
+        class Customer(models.Model):
+            id = models.UUIDField(primary_key=True)
+            tenant_hash = models.BigIntegerField(unique=True, null=True)
+            webhook_url = models.TextField()
+            webhook_secret = models.TextField()
+
+            class Meta:
+                app_label = "recipe"
+
+            def __str__(self):
+                return str(self.pk)
+
+    with wrapper.schema_editor() as editor:
+        editor.create_model(Customer)
+    recipes = [
+        block.code for block in blocks_of(DOCS / "guide/outbox.md") if "secrets_of" in block.code
+    ]
+    names = {"Customer": Customer, "Webhooks": Webhooks}
+    exec(recipes[-1], names)  # noqa: S102
+    monkeypatch.setitem(globals(), "CustomerWebhooks", names["CustomerWebhooks"])
+    configure(BACKEND=f"{__name__}.CustomerWebhooks")
+    key = uuid4()
+    return Customer.objects.create(
+        pk=key,
+        tenant_hash=tenant_number(key),
+        webhook_url=receiver.url(200),
+        webhook_secret="whsec_" + b64encode(bytes(32)).decode(),
+    )
+
+
+def test_an_event_is_signed_after_its_customer_has_changed_their_url(customer, receiver):
+    send(customer.webhook_url, tenant=customer)
+    customer.webhook_url = receiver.url(204)
+    customer.save()
+
+    wait("1s")
+
+    assert ["webhook-signature" in headers for headers, _ in receiver.requests] == [True]
+
+
+def test_nothing_is_sent_for_a_deleted_customer(customer, receiver):
+    (event,) = send(customer.webhook_url, tenant=customer)
+    customer.delete()
+
+    wait("1s")
+
+    assert (event.status, receiver.requests) == ("failed", [])
