@@ -11,7 +11,7 @@ from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import unpickled_with_defaults
 from ..definitions.attempts.faults import blaming
-from ..states import Fault
+from ..schema.faults import Fault
 
 #: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"

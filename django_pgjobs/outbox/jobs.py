@@ -16,7 +16,8 @@ from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
 from ..producer.decorator import job
-from ..states import FOR_CUSTOMER, Fault
+from ..schema.faults import Fault
+from ..states import FOR_CUSTOMER
 from .deadlines import DEFAULT_SECONDS, JOB_TIMEOUT, delivering, has_time_for, postponed
 from .events import Event
 from .targets import AsyncTarget, Target, get_target

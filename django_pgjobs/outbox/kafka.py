@@ -22,7 +22,7 @@ from aiokafka.errors import (
 from ..adapters import Assumption
 from ..definitions.attempts.faults import blame, fault_of
 from ..parsing import Duration
-from ..states import Fault
+from ..schema.faults import Fault
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop

@@ -21,7 +21,7 @@ from ..conf.defaults import defaults_of
 from ..definitions.attempts.faults import blame
 from ..outcomes import Cancel, Retry
 from ..parsing import Duration, parse_boolean, parse_retry_after
-from ..states import Fault
+from ..schema.faults import Fault
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
 from .http_requests import HOOKS, Request, new_pools

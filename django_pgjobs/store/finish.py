@@ -8,7 +8,8 @@ from datetime import datetime, timedelta
 from itertools import starmap
 from typing import Any, ClassVar
 
-from ..states import Fault, JobStatus, Outcome
+from ..schema.faults import Fault
+from ..states import JobStatus, Outcome
 from .administer import Cause, cancel_jobs
 from .connections.placeholders import bigints
 from .enqueue import NewJob, params_of

@@ -6,8 +6,9 @@ import json
 from dataclasses import replace
 from typing import Any, Final
 
+from ..schema.faults import OWN_FAULTS
 from ..schema.gate_names import host_breaker_of, url_breaker_of
-from ..states import EVENT_JOBS, FAILURES, FOR_CUSTOMER, OWN_FAULTS, URL_DIGEST
+from ..states import EVENT_JOBS, FAILURES, FOR_CUSTOMER, URL_DIGEST
 from ..store.finish import Ending
 from ..store.job_rows import ClaimedJob, UrlBreaker
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from ...exceptions import EventRefused
-from ...states import Fault
+from ...schema.faults import Fault
 
 _MARK: Final = "_pgjobs_fault"
 

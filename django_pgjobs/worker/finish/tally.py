@@ -18,8 +18,9 @@ from psycopg import errors
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.breakers import Breaker, RetryBudget, due_change, exceeds_failure_ratio
 from ...definitions.registry import Registry
+from ...schema.faults import OWN_FAULTS, Fault
 from ...schema.gate_names import BREAKER
-from ...states import OWN_FAULTS, Fault, Outcome
+from ...states import Outcome
 from ...store.breakers import (
     Outcomes,
     change_breaker,

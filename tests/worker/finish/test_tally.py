@@ -16,7 +16,8 @@ from django_pgjobs.administration.probes import probe_breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker
-from django_pgjobs.states import Fault, Outcome
+from django_pgjobs.schema.faults import Fault
+from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Recorded, Success
 from django_pgjobs.worker.finish import tally as tally_module
 from django_pgjobs.worker.finish.tally import Tally
