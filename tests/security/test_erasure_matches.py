@@ -118,6 +118,8 @@ def test_erasing_one_person_changes_no_one_elses_jobs(declare, celery, settings,
 def test_a_list_erases_all_jobs_of_its_people_and_no_others(celery, settings, monkeypatch, seed):
     random, owners = Random(seed), {}
     settings.PGJOBS = settings.PGJOBS | (ENCRYPTED if seed % 2 else {})
+    # The list mixes names with addresses and ids.
+    settings.PGJOBS = settings.PGJOBS | {"STRICT_ERASURE_LISTS": False}
     local, number = random.choice(["ann", "jd81", "zoë"]), random.randrange(100_000, 999_999)
     name, other = random.sample(["Ann Doe", "Nora O'Neil", "Zoë Li", "Tom Null", "Li, Wei"], 2)
     names = random.sample([name, f"Mary-{name}", f"{name}son", other], 4)
