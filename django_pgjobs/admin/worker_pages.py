@@ -74,9 +74,10 @@ def _recover(user: User, worker: JobWorker, reason: str) -> str:
     if not jobs:
         text = _("The jobs of %(worker)s were already recovered, or it is responding again.")
         return text % {"worker": name_of(worker)}
-    return ngettext(
+    text = ngettext(
         "%(count)d job will run again shortly.", "%(count)d jobs will run again shortly.", jobs
-    ) % {"count": jobs}
+    )
+    return text % {"count": jobs}
 
 
 DRAIN: Final[RowConfirmation[JobWorker]] = RowConfirmation(
@@ -98,12 +99,13 @@ def name_of(worker: JobWorker) -> str:
 def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
     """Return the workers with their jobs, and the maintenance leader."""
     found = with_timeout(lambda: _read_workers(Pager(request, _WORKERS_AT_MOST)))
+    listed: list[WorkerRow] = found or []
     return {
         "heading": with_timeout(_read_heading) or _("Workers"),
         "release": get_settings().current_release,
         "workers": found,
-        "rows": with_timeout(lambda: _with_slots(found or [])),
-        "unresponsive": [one for one in found or () if one.is_unresponsive and one.running],
+        "rows": with_timeout(lambda: _with_slots(listed)),
+        "unresponsive": [worker for worker in listed if worker.is_unresponsive and worker.running],
         "leader": with_timeout(_read_leader),
         "may_manage": page.has_manage_permission(request),
     }
@@ -112,16 +114,17 @@ def read_list(page: JobWorkerAdmin, request: HttpRequest) -> dict[str, Any]:
 def read_worker(page: JobWorkerAdmin, request: HttpRequest, worker: JobWorker) -> dict[str, Any]:
     """Return a worker, its slots and its running jobs."""
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
-    return {
+    context: dict[str, Any] = {
         "title": _("Worker %(worker)s") % {"worker": name_of(worker)},
         "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
         "slots": slots_of(worker),
         "may_see_jobs": jobs is not None,
-        "jobs": None
-        if jobs is None
-        else with_timeout(lambda: _read_running(request, worker, jobs)),
+        "jobs": None,
         "may_manage": page.has_manage_permission(request),
     }
+    if jobs is not None:
+        context["jobs"] = with_timeout(lambda: _read_running(request, worker, jobs))
+    return context
 
 
 def _read_running(
@@ -144,7 +147,9 @@ def _read_workers(pager: Pager) -> Paged[WorkerRow]:
 
 def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
     rows = JobWorker.objects.in_bulk([worker.worker_id for worker in found])
-    return [(one, slots_of(rows[one.worker_id])) for one in found if one.worker_id in rows]
+    return [
+        (worker, slots_of(rows[worker.worker_id])) for worker in found if worker.worker_id in rows
+    ]
 
 
 def _read_leader() -> str | None:
@@ -153,7 +158,8 @@ def _read_leader() -> str | None:
 
 def _read_heading() -> str:
     counts = Counter(workers_with_liveness().values_list("is_unresponsive", flat=True))
-    alive, unresponsive = counts[False], counts[True]
+    alive = counts[False]
+    unresponsive = counts[True]
     text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
     if not unresponsive:
         return text

@@ -160,11 +160,14 @@ def complete_jobs(
     *,
     worker_id: WorkerId,
     now: datetime | None = None,
-    successors: list[JobId | None] | None = None,
+    is_settled: bool = False,
+    successors: Sequence[JobId | None] = (),
 ) -> list[EndedJob]:
     """Record successes, and return the jobs written.
 
-    Only ``_settle`` passes ``successors``, once it has dealt with a job's dependents.
+    Args:
+        is_settled: ``_settle`` has already dealt with the jobs' dependents.
+        successors: For each settled job, the job that has taken over its dependents, if any.
     """
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
@@ -174,15 +177,16 @@ def complete_jobs(
         # NULL stands for an array of nulls, and is cheaper for psycopg than an empty array.
         "results": results if any(results) else None,
         "logs": logs if any(logs) else None,
-        "successors": successors if successors and any(successors) else None,
-        "is_settled": successors is not None,
+        "successors": list(successors) if any(successors) else None,
+        "is_settled": is_settled,
         "worker_id": worker_id,
         "now": now,
     }
     ended = list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
-    if len(ended) < len(successes) and successors is None:
+    if len(ended) < len(successes) and not is_settled:
         written = {job.id for job in ended}
-        for success in (one for one in successes if one.id not in written):
+        unwritten = [success for success in successes if success.id not in written]
+        for success in unwritten:
             with open_transaction(connection):
                 ended += _settle(connection, success, worker_id, now)
     return ended
@@ -230,10 +234,12 @@ def _settle(
     if replacement_id and not success.has_replaced_itself:
         lock_batches(connection, success.id)
         moved = hand_over_dependents(connection, [success.id], has_succeeded=True)
-        heirs = [one.successor_id for one in moved]
-        return complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=heirs)
+        heirs = [handover.successor_id for handover in moved]
+        return complete_jobs(
+            connection, [success], worker_id=worker_id, now=now, is_settled=True, successors=heirs
+        )
     cancelled = _cancel_followers(connection, success.id) if is_cancelled else []
-    ended = complete_jobs(connection, [success], worker_id=worker_id, now=now, successors=[])
+    ended = complete_jobs(connection, [success], worker_id=worker_id, now=now, is_settled=True)
     return [replace(job, cancelled_ids=cancelled) for job in ended]
 
 
@@ -358,7 +364,8 @@ def fence_params(
     keys: Collection[tuple[JobId, FenceToken]], worker_id: WorkerId
 ) -> dict[str, Any]:
     """Return the parameters of the fencing check for a worker's attempts."""
-    ids, tokens = [job_id for job_id, _ in keys], [token for _, token in keys]
+    ids = [job_id for job_id, _ in keys]
+    tokens = [token for _, token in keys]
     return {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}
 
 

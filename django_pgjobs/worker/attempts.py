@@ -80,7 +80,8 @@ class Attempt:
     def advance(self, phase: Phase) -> bool:
         """Enter a phase. Return False if the attempt is already in that one or a later one."""
         with self.lock:
-            if is_next := self.phase < phase:
+            is_next = self.phase < phase
+            if is_next:
                 self.phase = phase
         return is_next
 
@@ -89,12 +90,14 @@ class Attempt:
         if not self.unsent_signals:
             return ()
         with self.lock:
-            taken, self.unsent_signals = self.unsent_signals, ()
+            taken = self.unsent_signals
+            self.unsent_signals = ()
         return taken
 
     def submit(self) -> bool:
         """Pass the decided outcome on. Return False if another thread already has."""
-        if (is_first := self.advance(Phase.SUBMITTED)) and self.record and self.outcome:
+        is_first = self.advance(Phase.SUBMITTED)
+        if is_first and self.record and self.outcome:
             self.record(self, self.outcome)
         return is_first
 
@@ -153,9 +156,9 @@ class Attempt:
     @property
     def running(self) -> JobContext:
         """The context in which the handler runs: in a chunk, that of the first decoded job."""
-        for one in self.chunk:
-            if isinstance(one.context, ChunkedJob) and one.context.chunk:
-                return one.context
+        for member in self.chunk:
+            if isinstance(member.context, ChunkedJob) and member.context.chunk:
+                return member.context
         return self.context
 
     @property
@@ -163,7 +166,9 @@ class Attempt:
         """Whether the handler has timed out or was told to stop."""
         if not self.chunk:
             return self.context._is_cut_short or bool(self.context._stop_reason)
-        return self.running._is_cut_short or all(one.context._stop_reason for one in self.chunk)
+        if self.running._is_cut_short:
+            return True
+        return all(member.context._stop_reason for member in self.chunk)
 
     @property
     def is_shielded(self) -> bool:
@@ -184,7 +189,10 @@ class Attempt:
 def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
     """Add attempts to those that are waiting for a slot of a pool."""
     for attempt in attempts:
-        (waiting.appendleft if attempt.is_express else waiting.append)(attempt)
+        if attempt.is_express:
+            waiting.appendleft(attempt)
+        else:
+            waiting.append(attempt)
 
 
 def take_all(waiting: deque[Attempt]) -> list[Attempt]:
@@ -253,10 +261,11 @@ class AttemptsInFlight:
             for attempt in attempts:
                 self._attempts[attempt.job.fence_token] = attempt
             for pool, calls in _calls_by_pool(attempts):
-                self._loads[pool].add([one.job.job_name for one in calls])
+                self._loads[pool].add([call.job.job_name for call in calls])
             for attempt in attempts:
                 if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
-                    first, start_by = attempt.together[0], monotonic() + attempt.job.expires_in
+                    first = attempt.together[0]
+                    start_by = monotonic() + attempt.job.expires_in
                     first.start_by = min(start_by, first.start_by or start_by)
 
     def remove(self, attempts: Iterable[Attempt]) -> None:
@@ -271,9 +280,11 @@ class AttemptsInFlight:
             self._free_capacity(gone)
             if self._aside:
                 self._aside.difference_update(attempt.job.fence_token for attempt in gone)
-            self.note_below_caps({one.job.tenant_id for one in gone if one.job.is_capped})
+            self.note_below_caps(
+                {attempt.job.tenant_id for attempt in gone if attempt.job.is_capped}
+            )
             # A retry may be due before the claimer's next poll.
-            self._is_woken |= any(isinstance(one.outcome, Ending) for one in gone)
+            self._is_woken |= any(isinstance(attempt.outcome, Ending) for attempt in gone)
 
     def give_up(self, attempt: Attempt) -> None:
         """Leave an attempt to the reaper. It may have run, so it must not pass for an orphan."""
@@ -285,7 +296,8 @@ class AttemptsInFlight:
         """Keep the attempts under these limits from starting, with the rest of their chunks."""
         for attempt in self.all():
             if not gates.isdisjoint(attempt.job.gates):
-                attempt.is_withdrawn = attempt.together[0].is_withdrawn = True
+                attempt.is_withdrawn = True
+                attempt.together[0].is_withdrawn = True
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""
@@ -297,7 +309,8 @@ class AttemptsInFlight:
     def take_below_caps(self) -> set[int]:
         """Return ``below_caps`` and clear it."""
         with self._changed:
-            tenants, self.below_caps = self.below_caps, set()
+            tenants = self.below_caps
+            self.below_caps = set()
             return tenants
 
     def set_aside(self, attempts: Iterable[Attempt]) -> None:
@@ -307,14 +320,16 @@ class AttemptsInFlight:
         but the reaper cannot expire it either. Attempts that were never added are ignored.
         """
         with self._changed:
-            attempts = [one for one in attempts if one.job.fence_token in self._attempts]
+            attempts = [
+                attempt for attempt in attempts if attempt.job.fence_token in self._attempts
+            ]
             self._free_capacity(attempts)
             self._aside.update(attempt.job.fence_token for attempt in attempts)
 
     def _free_capacity(self, attempts: Iterable[Attempt]) -> None:
-        counted = [one for one in attempts if one.job.fence_token not in self._aside]
+        counted = [attempt for attempt in attempts if attempt.job.fence_token not in self._aside]
         for pool, calls in _calls_by_pool(counted):
-            self._loads[pool].remove([(one.job.job_name, one.seconds) for one in calls])
+            self._loads[pool].remove([(call.job.job_name, call.seconds) for call in calls])
         self._changed.notify_all()
 
     def all(self) -> list[Attempt]:
@@ -358,7 +373,7 @@ class AttemptsInFlight:
 
 
 def _calls_by_pool(attempts: Iterable[Attempt]) -> ItemsView[str, list[Attempt]]:
-    calls = defaultdict[str, list[Attempt]](list)
+    calls: defaultdict[str, list[Attempt]] = defaultdict(list)
     for attempt in attempts:
         if not attempt.chunk or attempt.takes_slot:
             calls[attempt.pool].append(attempt)

@@ -91,8 +91,10 @@ class Selection:
         """Return whether more jobs may match than the user confirmed."""
         pairs = [text.rpartition(":") for text in posted.getlist("counted")]
         confirmed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
+        if not confirmed:
+            return False
         allows_more = "however_many" in posted
-        return bool(confirmed) and any(
+        return any(
             count > confirmed.get(alias, 0) and not (allows_more and alias in confirmed)
             for alias, count in self.upper_bounds.items()
         )
@@ -135,8 +137,10 @@ class BulkConfirmation(Confirmation[Selection]):
             if request.method == "POST":
                 # The form of a confirmation passes, because its URL has the cutoff.
                 require_selection(parse_filter(request.GET, self.filter))
-            # A GET needs no cutoff yet, and without one the count can be an index-only scan.
-            wanted = parse_filter(query if request.method == "POST" else request.GET, self.filter)
+                wanted = parse_filter(query, self.filter)
+            else:
+                # A GET needs no cutoff yet, and without one the count can be an index-only scan.
+                wanted = parse_filter(request.GET, self.filter)
             previews, unreachable = ask_available_shards(
                 lambda: preview_shard(
                     request.user, _restrict(page, request, wanted), self.name, {}
@@ -155,8 +159,9 @@ class BulkConfirmation(Confirmation[Selection]):
         button = texts.button_text(self.name, seen.affected)
         visible = ungrouped(page.get_queryset(request))
         samples = list(visible.filter(pk__in=seen.samples).order_by("-pk"))
-        for job in samples if may_see_payloads(request) else ():
-            job.arguments = preview(job.payload, job.job_name)
+        if may_see_payloads(request):
+            for job in samples:
+                job.arguments = preview(job.payload, job.job_name)
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
         title = _("%(action)s?") % {"action": button} if seen.count else _("No matching jobs")
@@ -165,6 +170,7 @@ class BulkConfirmation(Confirmation[Selection]):
                 self.name, selection.wanted, ungrouped(page.get_queryset(request))
             )
         )
+        explained = seen if shows_tenants(request) else replace(seen, tenants=0)
         return {
             "paragraphs": [text for alias in dependents for text in dependents[alias]],
             "title": title,
@@ -173,9 +179,7 @@ class BulkConfirmation(Confirmation[Selection]):
             "address": f"{request.path}?{selection.query.urlencode()}",
             "blocked_url": _blocked_url(request, selection.wanted),
             "seen": seen,
-            "explanation": self.explain(
-                seen if shows_tenants(request) else replace(seen, tenants=0)
-            ),
+            "explanation": self.explain(explained),
             "warning": self.warn(samples) if self.warn else None,
             "samples": samples,
             "conditions": None if "id" in query else conditions,
@@ -190,9 +194,8 @@ class BulkConfirmation(Confirmation[Selection]):
         counts = selection.counts
         if not counts or selection.has_grown(request.POST):
             return None
-        arguments: dict[str, Any] = cast("BulkForm", form).arguments() | {
-            "request_id": uuid4().hex
-        }
+        form_arguments = cast("BulkForm", form).arguments()
+        arguments: dict[str, Any] = form_arguments | {"request_id": uuid4().hex}
 
         def start() -> int:
             wanted = _restrict(page, request, selection.wanted)
@@ -204,10 +207,11 @@ class BulkConfirmation(Confirmation[Selection]):
             return int(action.pk)
 
         started = ask_each(start, counts)
-        log = page.admin_site._registry.get(AuditEntry)
-        if log is not None and log.has_view_permission(request):
+        audit_admin = page.admin_site._registry.get(AuditEntry)
+        if audit_admin is not None and audit_admin.has_view_permission(request):
             return _redirect_to_progress(request, started, counts)
-        button = texts.button_text(self.name, Preview.sum(selection.previews.values()).affected)
+        seen = Preview.sum(selection.previews.values())
+        button = texts.button_text(self.name, seen.affected)
         text = _("Started: %(action)s.") % {"action": button}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(admin_url(request, page.opts.model_name))
@@ -228,9 +232,11 @@ class BulkConfirmation(Confirmation[Selection]):
         except OperationError as error:
             return page.render(request, self.template, title=self.label, problem=str(error))
         kind = bulk.KINDS[self.name]
+        count = 0
         with on_shard(None):
-            batches = islice(find_batches(request.user, wanted), _DIRECT_BATCHES)
-            count = sum(len(kind.changed(kind.run(request.user, ids))) for ids in batches)
+            for ids in islice(find_batches(request.user, wanted), _DIRECT_BATCHES):
+                result = kind.run(request.user, ids)
+                count += len(kind.changed(result))
         if count:
             text = _("Done: %(action)s.") % {"action": texts.button_text(self.name, count)}
             page.message_user(request, text, messages.SUCCESS)
@@ -279,11 +285,12 @@ def _redirect_to_progress(
         alias: with_shard(admin_url(request, "auditentry", "change", entry_id), alias)
         for alias, entry_id in started.items()
     }
-    largest = urls.pop(max(counts, key=counts.__getitem__))
+    largest_shard = max(counts, key=lambda alias: counts[alias])
+    progress_url = urls.pop(largest_shard)
     for alias, url in urls.items():
         text = _("View the progress on shard %(shard)s.") % {"shard": alias}
         messages.info(request, format_html('<a href="{}">{}</a>', url, text))
-    return HttpResponseRedirect(largest)
+    return HttpResponseRedirect(progress_url)
 
 
 CANCEL: Final = BulkConfirmation(
@@ -337,9 +344,9 @@ class _Move(BulkConfirmation):
         for reason, jobs in refused.items():
             text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
             messages.warning(request, text % {"count": grouped(jobs)} + " " + _(reason))
-        queue = form.cleaned_data["to_queue"]
-        for text in warn_of_queue(queue, get_settings().database) if queue else ():
-            messages.warning(request, text)
+        if queue := form.cleaned_data["to_queue"]:
+            for text in warn_of_queue(queue, get_settings().database):
+                messages.warning(request, text)
 
 
 MOVE: Final = _Move(

@@ -150,11 +150,15 @@ class Problem:
         object.__setattr__(self, "key", self.key or self.kind.value)
 
     def __str__(self) -> str:
-        texts = " ".join(one.text for one in self.consequences[:_CONSEQUENCES_AT_MOST])
-        # Problems with the same key are grouped too, although none causes another.
-        is_similar = texts and self.consequences[0].key == self.key
-        result = texts and (_("Similarly:") if is_similar else _("As a result:"))
-        return " ".join(filter(None, (self.text, result, texts, self.detail)))
+        texts = " ".join(problem.text for problem in self.consequences[:_CONSEQUENCES_AT_MOST])
+        parts = [self.text]
+        if texts:
+            # Problems with the same key are grouped too, although none causes another.
+            is_similar = self.consequences[0].key == self.key
+            parts.append(_("Similarly:") if is_similar else _("As a result:"))
+            parts.append(texts)
+        parts.append(self.detail)
+        return " ".join(filter(None, parts))
 
 
 def key_of(*parts: object) -> str:
@@ -170,25 +174,35 @@ def describe(
     ``tenants`` are ids. ``has_more`` says that they are those of only some of the jobs.
     """
     ids = set(fields.pop("tenants", ())) - {0}
-    sole = {"tenant_id": min(ids)} if len(ids) == 1 else {}
-    extent = _extent(0 if sole else len(ids), fields.get("age"), has_more=has_more)
-    doubt = _("Not all jobs were checked, so there may be others.") if sole and has_more else ""
+    tenants_to_count = len(ids)
+    doubt = ""
+    if len(ids) == 1:
+        # A sole tenant is named instead: see name_tenants().
+        tenants_to_count = 0
+        fields["tenant_id"] = min(ids)
+        if has_more:
+            doubt = _("Not all jobs were checked, so there may be others.")
+    extent = _extent(tenants_to_count, fields.get("age"), has_more=has_more)
     detail = " ".join(filter(None, [doubt, extent, *sentences]))
-    return Problem(text, detail, kind=kind, tenants=len(ids), **fields | sole)
+    return Problem(text, detail, kind=kind, tenants=len(ids), **fields)
 
 
 def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:
     """Name the tenant of each problem that has only one. A locked table can't hold up an alert."""
-    names = names_of((one.tenant_id for one in problems), timeout="1s")
-    for one in problems:
-        tenant = label_of(one.tenant_id, names).removesuffix(".")
-        text = _("Affects tenant %(tenant)s.") % {"tenant": tenant}
-        yield replace(one, detail=f"{text} {one.detail}") if one.tenant_id else one
+    names = names_of((problem.tenant_id for problem in problems), timeout="1s")
+    for problem in problems:
+        if problem.tenant_id:
+            tenant = label_of(problem.tenant_id, names).removesuffix(".")
+            text = _("Affects tenant %(tenant)s.") % {"tenant": tenant}
+            yield replace(problem, detail=f"{text} {problem.detail}")
+        else:
+            yield problem
 
 
 def counted(jobs: int, *, has_more: bool = False) -> str:
     """Return a bounded count, as in ``9,107`` or ``10,000+``. ``has_more`` forces the plus."""
-    return grouped(min(jobs, COUNT_AT_MOST)) + ("+" if has_more or jobs >= COUNT_AT_MOST else "")
+    count = grouped(min(jobs, COUNT_AT_MOST))
+    return f"{count}+" if has_more or jobs >= COUNT_AT_MOST else count
 
 
 def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:
@@ -207,7 +221,7 @@ def _details_of(problem: Problem) -> dict[str, Any]:
         "severity": "error" if problem.is_error else "warning",
         "text": problem.text,
         "detail": problem.detail,
-        "consequences": [_details_of(one) for one in problem.consequences],
+        "consequences": [_details_of(consequence) for consequence in problem.consequences],
     }
 
 

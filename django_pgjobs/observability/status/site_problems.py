@@ -88,19 +88,26 @@ def unresponsive_worker_problem(
         worker.running,
     )
     values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
-    again = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
-    unserved = [one.queue_name for one in queues if one.running and not one.workers]
-    start = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
+    if worker.lease_left:
+        retry = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
+        retry %= {"time": duration(worker.lease_left)}
+    else:
+        retry = _("Its jobs will be retried automatically.")
+    unserved = [queue.queue_name for queue in queues if queue.running and not queue.workers]
+    advice = ""
+    sequels: tuple[str, ...] = ()
+    if unserved:
+        advice = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
+        advice %= {"queues": ", ".join(f"'{name}'" for name in unserved)}
+        sequels = (Kind.NO_WORKERS, *(key_of("queue", name) for name in unserved))
     return describe(
         text % values,
         _("In flight: %(names)s.") % {"names": _first_of(worker.job_names)},
-        again % {"time": duration(worker.lease_left)}
-        if worker.lease_left
-        else _("Its jobs will be retried automatically."),
+        retry,
         _("A job with no attempts left becomes dead instead."),
-        start % {"queues": ", ".join(f"'{name}'" for name in unserved)} if unserved else "",
+        advice,
         kind=Kind.UNRESPONSIVE_WORKER,
-        sequels=(Kind.NO_WORKERS, *(key_of("queue", one) for one in unserved)) if unserved else (),
+        sequels=sequels,
         key=key_of("worker", worker.worker_id),
         alert_key=key_of("host", worker.hostname),
         # A restart needs no operator. If a job keeps causing one, it is reported when it is dead.
@@ -117,8 +124,13 @@ def unresponsive_worker_problem(
 
 def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
     """Yield one problem if workers were recently killed during a graceful shutdown."""
-    killed = [one for one in failures if one.fingerprint.startswith(KILLED_WHILE_STOPPING)]
-    if names := [one.job_name for one in killed if one.last_age < _KILLED_WITHIN]:
+    names = [
+        failure.job_name
+        for failure in failures
+        if failure.fingerprint.startswith(KILLED_WHILE_STOPPING)
+        and failure.last_age < _KILLED_WITHIN
+    ]
+    if names:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),
             _("In flight: %(names)s.") % {"names": _first_of(names)},
@@ -129,7 +141,7 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
 
 def _first_of(names: Iterable[str]) -> str:
     distinct = list(dict.fromkeys(names))
-    more = f" (+{grouped(len(distinct) - _NAMED)})" if distinct[_NAMED:] else ""
+    more = f" (+{grouped(len(distinct) - _NAMED)})" if len(distinct) > _NAMED else ""
     return ", ".join(distinct[:_NAMED]) + more
 
 
@@ -179,12 +191,16 @@ def problems_of_breakers(
             opened[breaker.keyed_by or breaker.name].append(breaker)
     job_names = {breaker.name: breaker.job_names for breaker in breakers}
     for declared, states in opened.items():
-        whole = [state for state in states if state.keyed_by is None] or states
-        problem = _open_keys(declared, whole, held) if whole[1:] else _open_breaker(whole[0], held)
+        # A breaker that is open as a whole stands for all of its keys.
+        reported = [state for state in states if state.keyed_by is None] or states
+        if len(reported) > 1:
+            problem = _open_keys(declared, reported, held)
+        else:
+            problem = _open_breaker(reported[0], held)
         names = job_names.get(declared, ())
         failures = [failure for failure in backlog.failures if failure.job_name in names]
         errors: Sequence[Failures | GateError] = failures
-        if whole[0].keyed_by:
+        if reported[0].keyed_by:
             errors = backlog.key_errors.get(declared) or _shared_by_all_keys(failures)
         yield _with_error(replace(problem, key=key_of("breaker", declared)), errors)
 
@@ -198,7 +214,7 @@ def _shared_by_all_keys(failures: Sequence[Failures]) -> list[Failures]:
 
 def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> Problem:
     """Add the latest error of a breaker's jobs, unless it is much older than the problem."""
-    latest = min(failures, key=lambda one: one.last_age, default=None)
+    latest = min(failures, key=lambda failure: failure.last_age, default=None)
     if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:
         return problem
     error = _("The latest error was %(error)s.") % {"error": error_name(latest.error_class)}
@@ -242,16 +258,21 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
             "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s jobs.",
             held.jobs,
         )
-    probes = _("It will let a probe job through in %(time)s.")
+    probe = ""
+    if breaker.retry_in and breaker.state == "open":
+        probe = _("It will let a probe job through in %(time)s.")
+        probe %= {"time": duration(breaker.retry_in)}
+    private: tuple[str, ...] = ()
+    if breaker.keyed_by:
+        key_starts_at = len(breaker.keyed_by) + 1
+        private = (values["name"][key_starts_at:],)
     return describe(
         text % values,
         reason_of(breaker),
-        probes % {"time": duration(breaker.retry_in)}
-        if breaker.retry_in and breaker.state == "open"
-        else "",
+        probe,
         kind=Kind.BREAKER,
         cause=Kind.MAINTENANCE if breaker.is_due else "",
-        private=(values["name"][len(breaker.keyed_by) + 1 :],) if breaker.keyed_by else (),
+        private=private,
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,
@@ -301,13 +322,16 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     then = _("Checked %(time)s ago. Run manage.py pgjobs_doctor to check again and see the fix.")
     then %= {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
-        for number, finding in enumerate(check.findings):
+        for number, finding in enumerate(check.findings, start=1):
+            key = key_of(Kind.DATABASE, check.id)
+            if number > 1:
+                key = key_of(key, number)
             yield Problem(
                 finding.text,
                 f"{finding.detail} {then}",
                 Subject.DATABASE,
                 kind=Kind.DATABASE,
-                key=key_of(Kind.DATABASE, check.id) + (f":{number + 1}" if number else ""),
+                key=key,
                 grace=_GRACE_OF_CHECKS.get(check.id, timedelta(0)),
             )
 

@@ -122,7 +122,7 @@ class Admission:
         if self.prefetches and not is_bypass:
             self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
         if debounced := self.declared.debounced:
-            update_outdated(connection, [j.id for j in jobs if j.job_name in debounced])
+            update_outdated(connection, [job.id for job in jobs if job.job_name in debounced])
             if starting := [job.id for job in admitted if job.job_name in debounced]:
                 keep_debounced(connection, starting)
         return admitted
@@ -186,7 +186,8 @@ class Admission:
         uses_full_timeout = monotonic() >= self._short_timeout_until
         timeout = GATE_LOCK_TIMEOUT if uses_full_timeout else _SHORT_LOCK_TIMEOUT
         try:
-            return {one.id: one for one in admit(connection, entries, timeout=timeout)}
+            refused = admit(connection, entries, timeout=timeout)
+            return {refusal.id: refusal for refusal in refused}
         except errors.LockNotAvailable:
             self._short_timeout_until = monotonic() + _SHORT_TIMEOUT_FOR
         if uses_full_timeout:
@@ -194,24 +195,31 @@ class Admission:
                 "Jobs with limits or groups are waiting for a lock held by another session. Check "
                 "pg_locks for advisory locks with classid 1785160052, and for locked tables."
             )
-        refusals = {one.id: Refusal(one.id, one.gate) for one in entries}
+        refusals = {entry.id: Refusal(entry.id, entry.gate) for entry in entries}
         # Leave unblocking to the maintenance process: retrying right away would hit the same lock.
         _note_gates([job for job in jobs if job.id in refusals], [])
         return refusals
 
     def _check_breakers(self, connection: Connection, jobs: Sequence[ClaimedJob]) -> None:
         """Check keyed breakers. The claim only checks breakers that cover all jobs of a name."""
-        guarded, names, declared = {}, {}, {}
+        guarded = {}
+        names = {}
+        declared = {}
         for job in jobs:
             definition = self.declared.guarded.get(job.job_name)
             if definition and definition.breaker and not job.refused_by:
                 arguments = gate_arguments(definition, job)
-                job.breaker = names[job.id] = definition.breaker.name_for(job.tenant_id, arguments)
+                job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
+                names[job.id] = job.breaker
                 job.url_breaker = find_url_breaker(job)
-                guarded[job.id], declared[job.id] = job, definition.breaker.name
-        for watched in check_breakers(connection, names, declared) if guarded else ():
+                guarded[job.id] = job
+                declared[job.id] = definition.breaker.name
+        if not guarded:
+            return
+        for watched in check_breakers(connection, names, declared):
             job = guarded[watched.id]
-            job.is_watched, job.is_probing_all = watched.is_watched, watched.is_probing_all
+            job.is_watched = watched.is_watched
+            job.is_probing_all = watched.is_probing_all
             if watched.is_held:
                 job.refused_by = f"{BREAKER}{job.breaker}"
             if job.url_breaker:
@@ -223,7 +231,10 @@ class Admission:
 
         It unblocks them a second later. This worker would do so right away, to no effect.
         """
-        if not (missing := {one.id: one.gate for one in refusals.values() if not one.has_row}):
+        missing = {
+            refusal.id: refusal.gate for refusal in refusals.values() if not refusal.has_row
+        }
+        if not missing:
             return
         for job in jobs:
             job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
@@ -231,7 +242,8 @@ class Admission:
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
         definition = self.declared.limited[job.job_name]
-        arguments, attempt = gate_arguments(definition, job), (job.id, job.fence_token)
+        arguments = gate_arguments(definition, job)
+        attempt = (job.id, job.fence_token)
         return [
             Entry(*attempt, limit.gate_of(job.tenant_id, arguments), limit.cost_of(arguments))
             for limit in definition.limits
@@ -258,9 +270,11 @@ def _reserve(
 ) -> None:
     """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
     # A refusal without a cost came from a lock timeout, not from a limit.
-    refused = [one for one in limits if one.id in closed and closed[one.id].cost is not None]
-    counts = Counter(one.id for one in refused)
-    if entries := [one for one in refused if counts[one.id] > 1]:
+    refused = [
+        entry for entry in limits if entry.id in closed and closed[entry.id].cost is not None
+    ]
+    counts = Counter(entry.id for entry in refused)
+    if entries := [entry for entry in refused if counts[entry.id] > 1]:
         reserve_limits(connection, entries, closed)
 
 
@@ -277,8 +291,10 @@ def _check_url_breakers(
 ) -> None:
     """Block webhooks at their URL's breaker rather than their host's, which they can't probe."""
     urls = {job.id: job.url_breaker for job in jobs.values() if job.url_breaker}
+    if not urls:
+        return
     names = {job_id: url.name for job_id, url in urls.items()}
-    for watched in check_breakers(connection, names, declared) if urls else ():
+    for watched in check_breakers(connection, names, declared):
         url = urls[watched.id]
         url.is_watched = watched.is_watched
         url.is_open = watched.is_open
@@ -291,5 +307,7 @@ def _refuse_superseded(connection: Connection, jobs: Sequence[ClaimedJob]) -> No
     suspects = {
         job.id: job for job in jobs if job.claims > 1 or (job.meta and '"key_gate"' in job.meta)
     }
-    for job_id in find_superseded(connection, suspects) if suspects else ():
+    if not suspects:
+        return
+    for job_id in find_superseded(connection, suspects):
         suspects[job_id].refused_by = SUPERSEDED

@@ -77,28 +77,30 @@ class Bypass:
     #: The names that were claimed in vain since a job last started: locked, or blocked at a gate.
     futile: set[tuple[str, int, str]] = field(default_factory=set)
     #: Returns whether the last list may lead to a claim. Cheap, and safe in any thread.
-    is_ready: Callable[[], bool] = bool
+    is_ready: Callable[[], bool] = lambda: False
     _has_claimed: bool = False
 
     def note_ordinary_claim(self, *, has_left_jobs: bool) -> None:
         """Start searching, or stop once the worker has caught up."""
         self.futile.clear()
         if has_left_jobs or self._is_full():
-            self._start()
+            self._start_searching()
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)
         else:
-            self._search_at, self._listed, self.is_ready, self._has_claimed = inf, {}, bool, False
+            self._stop_searching()
 
     def note_handoff(self) -> None:
         """Search now, if the new job may follow one that was claimed by name. Thread-safe."""
         if self._has_claimed:
-            self._search_at, self._has_claimed = 0.0, False
+            self._search_at = 0.0
+            self._has_claimed = False
 
     def wait_for(self, condition: Callable[[], bool], *, timeout: float) -> bool:
         """Wait like ``AttemptsInFlight.wait_for``, and make the searches that become due."""
-        in_flight, until = self.context.in_flight, monotonic() + timeout
+        in_flight = self.context.in_flight
+        until = monotonic() + timeout
         if self._is_full():
-            self._start()
+            self._start_searching()
         while self._search_at < until:
             # A search stays due while no pool has room for what it might find.
             pause = max(0.0, self._search_at - monotonic()) if self._is_useful() else SEARCH_EVERY
@@ -110,9 +112,11 @@ class Bypass:
 
     def claim(self, *, refills_cap: bool) -> tuple[list[ClaimedJob], str | None]:
         """Return newly claimed jobs of one queue, and their express lane if they have one."""
-        context, order = self.context, self.context.order
+        context = self.context
+        order = self.context.order
         self._search_if_due()
-        is_search, self._is_unused = self._is_unused, False
+        is_search = self._is_unused
+        self._is_unused = False
         if not is_search:
             if not (self._listed and self._plan(is_search=False, ignores_caps=refills_cap)):
                 return [], None
@@ -121,21 +125,23 @@ class Bypass:
         for _ in range(_MAX_TRIES):
             if not (plan := self._plan(is_search=is_search)):
                 return [], None
-            queue, picks = plan.line.queue, self._pick(plan)
-            self.futile |= {(queue, one.tenant_id, name) for one in picks for name in one.names}
-            if jobs := claim_jobs_by_name(
+            queue = plan.line.queue
+            picks = self._pick(plan)
+            self.futile |= {(queue, pick.tenant_id, name) for pick in picks for name in pick.names}
+            jobs = claim_jobs_by_name(
                 context.session.connection,
                 queue=queue,
                 picks=picks,
                 worker_id=context.worker_id,
                 lease=context.settings.lease_duration,
-            ):
+            )
+            if jobs:
                 self._has_claimed = True
                 order.note_refilled(queue)
                 order.charge(queue, len(jobs))
                 capped = {job.tenant_id for job in plan.line.jobs if job.room is not None}
                 return note_caps(jobs, capped), plan.express_lane
-        self.is_ready = bool
+        self.is_ready = lambda: False
         return [], None
 
     @cached_property
@@ -143,29 +149,38 @@ class Bypass:
         # The system's generator gives up the GIL for each number, which stalls a busy claimer.
         return Random(self.context.random.random())  # noqa: S311
 
-    def _start(self) -> None:
+    def _start_searching(self) -> None:
         has_choice = self.context.settings.fair_names or len(self.context.capacity.used) > 1
         if self._search_at == inf and has_choice and self.context.options.concurrency > 1:
             self._search_at = monotonic() + SEARCH_EVERY
+
+    def _stop_searching(self) -> None:
+        self._search_at = inf
+        self._listed = {}
+        self.is_ready = lambda: False
+        self._has_claimed = False
 
     def _is_full(self) -> bool:
         served = self.context.order.served
         return self.context.capacity.with_free_slots(served) != served
 
     def _is_useful(self) -> bool:
-        capacity, served = self.context.capacity, self.context.order.served
+        capacity = self.context.capacity
+        served = self.context.order.served
         has_room = any(map(capacity.room_in, capacity.used))
         if self.context.settings.fair_names:
             return has_room or any(map(capacity.find_express_lane, capacity.used))
         return has_room and capacity.with_room(served) != served
 
     def _search_if_due(self) -> None:
-        context, started_at = self.context, monotonic()
+        context = self.context
+        started_at = monotonic()
         if started_at < self._search_at or not self._is_useful():
             return
         self.futile.clear()
         self._turn_page()
-        self._list(queues := self.finder.list_pending())
+        queues = self.finder.list_pending()
+        self._list(queues)
         longest = context.settings.poll_interval.total_seconds()
         pause = min(_PAUSE_FACTOR * (monotonic() - started_at), longest)
         pause = max(pause, context.stretch(SEARCH_EVERY))
@@ -173,19 +188,24 @@ class Bypass:
         self._is_unused = self._plan(is_search=True) is not None
 
     def _list(self, queues: list[str]) -> None:
-        context, self._listed = self.context, {}
+        context = self.context
+        self._listed = {}
         if len(queues) > MAX_QUEUES and not context.order.is_strict:
             queues = self._random.sample(queues, MAX_QUEUES)
         after = {queue: self._after_tenants.get(queue, -1) for queue in queues}
-        connection, weight = context.session.connection, context.settings.default_quota_weight
+        connection = context.session.connection
+        weight = context.settings.default_quota_weight
         for job in list_next_jobs(connection, after, walked=MAX_TENANTS, default_weight=weight):
             by_queue = self._listed.setdefault(context.pool_of(job.job_name), {})
             by_queue.setdefault(job.queue, []).append(job)
 
     def _turn_page(self) -> None:
         """Start each queue's next list after the tenants that were last listed."""
-        served, pools = self.context.order.served, self._listed.values()
-        self._after_tenants = {q: after for q, after in self._after_tenants.items() if q in served}
+        served = self.context.order.served
+        pools = self._listed.values()
+        self._after_tenants = {
+            queue: after for queue, after in self._after_tenants.items() if queue in served
+        }
         for queue in set[str]().union(*pools):
             after = self._after_tenants.get(queue, -1)
             tenants = {job.tenant_id for queues in pools for job in queues.get(queue, ())}
@@ -194,14 +214,16 @@ class Bypass:
 
     def _plan(self, *, is_search: bool, ignores_caps: bool = False) -> _Plan | None:
         """Choose the next claim from the last list, or None to leave it to the ordinary claim."""
-        capacity, in_flight = self.context.capacity, self.context.in_flight
+        capacity = self.context.capacity
+        in_flight = self.context.in_flight
         pools = self._random.sample(list(self._listed), len(self._listed))
         lines = {pool: self._lines_of(pool, ignores_caps=ignores_caps) for pool in pools}
         full = [pool for pool in pools if not capacity.room_in(pool)]
         express = (self._plan_express(lines[pool], is_search=is_search) for pool in pools)
-        plan = next(filter(None, express), None) or self._plan_room(
-            [line for pool in pools if pool not in full for line in lines[pool]]
-        )
+        plan = next(filter(None, express), None)
+        if plan is None:
+            with_room = [line for pool in pools if pool not in full for line in lines[pool]]
+            plan = self._plan_room(with_room)
         spare = capacity.loads.get(SPARE)
         spare_jobs = spare.in_flight if spare else 0
         self.is_ready = lambda: bool(
@@ -216,15 +238,19 @@ class Bypass:
         """Return what a pool could run next, in the order of the queues' turns."""
 
         def usable(jobs: list[NextJob]) -> list[NextJob]:
-            jobs = [one for one in jobs if ignores_caps or one.room is None or one.room > 0]
-            return [j for j in jobs if (j.queue, j.tenant_id, j.job_name) not in self.futile]
+            jobs = [job for job in jobs if ignores_caps or job.room is None or job.room > 0]
+            return [
+                job for job in jobs if (job.queue, job.tenant_id, job.job_name) not in self.futile
+            ]
 
-        listed, is_fair = self._listed[pool], self.context.settings.fair_names
-        return [
-            _Line(pool, queue, jobs, usable(find_rivals(listed[queue])) if is_fair else [])
-            for queue in self.context.order.rank(listed)
-            if (jobs := usable(listed[queue]))
-        ]
+        listed = self._listed[pool]
+        is_fair = self.context.settings.fair_names
+        lines = []
+        for queue in self.context.order.rank(listed):
+            if jobs := usable(listed[queue]):
+                rivals = usable(find_rivals(listed[queue])) if is_fair else []
+                lines.append(_Line(pool, queue, jobs, rivals))
+        return lines
 
     def _plan_express(self, lines: list[_Line], *, is_search: bool) -> _Plan | None:
         """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
@@ -233,8 +259,10 @@ class Bypass:
         and none that has never run.
         """
         capacity = self.context.capacity
-        for line in lines[:1] if self.context.order.is_strict else lines:
-            lane, load = capacity.find_express_lane(line.pool), capacity.loads[line.pool]
+        eligible = lines[:1] if self.context.order.is_strict else lines
+        for line in eligible:
+            lane = capacity.find_express_lane(line.pool)
+            load = capacity.loads[line.pool]
             if lane is None or not (is_search or load.is_stalled):
                 return None
             jobs = [
@@ -250,11 +278,15 @@ class Bypass:
 
     def _find_priority_to_go_first(self, line: _Line) -> float:
         """Return what it takes to go ahead of the prefetched jobs. Only one job at a time does."""
-        own = [one for one in self.context.all_attempts() if one.pool == line.pool]
+        own = [attempt for attempt in self.context.all_attempts() if attempt.pool == line.pool]
         is_strict = self.context.order.is_strict
-        if any(one.is_express or (is_strict and one.job.queue_name != line.queue) for one in own):
+        if any(
+            attempt.is_express or (is_strict and attempt.job.queue_name != line.queue)
+            for attempt in own
+        ):
             return inf
-        return max((one.job.priority for one in own if not one.has_begun), default=-inf)
+        prefetched = [attempt.job for attempt in own if not attempt.has_begun]
+        return max((job.priority for job in prefetched), default=-inf)
 
     def _plan_room(self, lines: list[_Line]) -> _Plan | None:
         """Serve the line whose turn it is, unless the ordinary claim would do as well for all."""
@@ -271,13 +303,17 @@ class Bypass:
         return None
 
     def _pick(self, plan: _Plan) -> list[Pick]:
-        context, line, load = self.context, plan.line, self.context.capacity.loads[plan.line.pool]
+        context = self.context
+        line = plan.line
+        load = context.capacity.loads[line.pool]
         most = 1 if plan.express_lane else context.settings.claim_batch_size
         room = max(1, min(load.room, most))
         held = Counter(
-            (one.job.tenant_id, one.job.job_name)
-            for one in context.all_attempts()
-            if one.pool == line.pool and one.job.queue_name == line.queue and one.takes_slot
+            (attempt.job.tenant_id, attempt.job.job_name)
+            for attempt in context.all_attempts()
+            if attempt.pool == line.pool
+            and attempt.job.queue_name == line.queue
+            and attempt.takes_slot
         )
         if not plan.shares_slots:
             self._share_crowd_at = min(self._share_crowd_at, self._search_at)

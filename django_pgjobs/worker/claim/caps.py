@@ -44,7 +44,7 @@ class CapSlots:
         """Return whether a cap may be keeping jobs waiting."""
         walks = self.walker.walks
         active = (walks[queue] for queue in self.context.order.active & walks.keys())
-        return any(one.has_caps and not one.is_drained for one in active)
+        return any(walk.has_caps and not walk.is_drained for walk in active)
 
     def before_claim(self) -> None:
         """Collect the free slots, and move the queues of capped tenants ahead of empty ones."""
@@ -73,9 +73,12 @@ class CapSlots:
         Otherwise this worker would keep the slots for as long as its own queues have such jobs.
         """
         connection = self.context.session.connection
-        own, lease = self.context.order.names, self.walker.lease
-        if queues := list_queues_of_others(
-            connection, self._refilling, queues=own, lost_after=lease
-        ):
+        queues = list_queues_of_others(
+            connection,
+            self._refilling,
+            queues=self.context.order.names,
+            lost_after=self.walker.lease,
+        )
+        if queues:
             wake_idle_workers(connection, queues, count=1)
             self.context.stopping.wait(SHARE_FOR)

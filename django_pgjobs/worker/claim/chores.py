@@ -60,8 +60,13 @@ class ExhaustionWatch:
         """Withdraw the waiting attempts whose limits are exhausted."""
         if monotonic() < self._due_at:
             return
-        waiting = (one for one in self.in_flight.all() if not (one.has_begun or one.is_withdrawn))
-        if gates := {gate for one in waiting for gate in one.job.gates if gate.startswith(LIMIT)}:
+        waiting = (
+            attempt.job
+            for attempt in self.in_flight.all()
+            if not (attempt.has_begun or attempt.is_withdrawn)
+        )
+        gates = {gate for job in waiting for gate in job.gates if gate.startswith(LIMIT)}
+        if gates:
             self.in_flight.withdraw(set(find_exhausted(connection, gates)))
         self._due_at = monotonic() + _CHECK_LIMITS_EVERY if gates else inf
 
@@ -82,20 +87,24 @@ class OrphanedClaims:
 
     def note_error(self) -> None:
         """Note that a statement failed, and may have claimed jobs anyway."""
-        now, longest = monotonic(), self.settings.statement_timeout.total_seconds()
+        now = monotonic()
+        longest = self.settings.statement_timeout.total_seconds()
         self._search_at = [now, now + _ARRIVED_AFTER + longest]
 
     def release_if_due(self, session: Session, in_flight: AttemptsInFlight) -> None:
         """Call ``release`` if it is time to search. After a database error, it stays due."""
-        is_due = bool(self._search_at) and monotonic() >= self._search_at[0]
-        if is_due and len(self.release(session.connection, in_flight.tokens())) < _MAX_ORPHANS:
+        if not self._search_at or monotonic() < self._search_at[0]:
+            return
+        released = self.release(session.connection, in_flight.tokens())
+        if len(released) < _MAX_ORPHANS:
             del self._search_at[0]
 
     def release(self, connection: Executor, in_flight: Sequence[FenceToken]) -> list[int]:
         """Requeue the worker's other jobs without counting the attempts, and return their IDs."""
-        if lost := find_orphaned_claims(
+        lost = find_orphaned_claims(
             connection, worker_id=self.worker_id, fence_tokens=in_flight, limit=_MAX_ORPHANS
-        ):
+        )
+        if lost:
             ended = end_attempts(
                 connection,
                 [_requeue(id=attempt.id, fence_token=attempt.fence_token) for attempt in lost],

@@ -79,7 +79,8 @@ class Claimer(ServiceThread):
         start: Callable[[list[ClaimedJob], str | None], list[Attempt]],
         on_empty: Callable[[], None] | None,
     ) -> None:
-        context = self._context = finder.context
+        context = finder.context
+        self._context = context
         super().__init__(
             "pgjobs-claimer",
             session=context.session,
@@ -87,9 +88,14 @@ class Claimer(ServiceThread):
             random=context.random,
             stopping=context.stopping,
         )
-        self.finder, self._order, self._chunks = finder, context.order, chunks
-        self._admission, self._tally, self._measurements = admission, tally, measurements
-        self._start_jobs, self._on_empty = start, on_empty
+        self.finder = finder
+        self._order = context.order
+        self._chunks = chunks
+        self._admission = admission
+        self._tally = tally
+        self._measurements = measurements
+        self._start_jobs = start
+        self._on_empty = on_empty
         self._walker = TenantWalker(
             order=context.order,
             worker_id=context.worker_id,
@@ -100,7 +106,8 @@ class Claimer(ServiceThread):
         self._orphans = OrphanedClaims(context.worker_id, context.settings)
         self._exhaustion = ExhaustionWatch(context.in_flight, context.capacity)
         self._bypass = Bypass(context, finder)
-        self._caps, self._sleeper = CapSlots(context, self._walker), Sleeper(context, self._bypass)
+        self._caps = CapSlots(context, self._walker)
+        self._sleeper = Sleeper(context, self._bypass)
         self._state = State.BUSY
         self._notified: set[str] = set()
         #: When all queues must be checked again, however often it is woken meanwhile.
@@ -184,7 +191,8 @@ class Claimer(ServiceThread):
         take = partial(self._context.turns.take, self._session.alias, self._can_claim)
         has_turn = self._bypass.wait_for(take, timeout=min(timeout, self._exhaustion.due_in()))
         while self._notified:
-            self._sleeper.note_woken(queue := self._notified.pop())
+            queue = self._notified.pop()
+            self._sleeper.note_woken(queue)
             self._order.note_refilled(queue)
         return has_turn
 
@@ -205,7 +213,8 @@ class Claimer(ServiceThread):
         if has_turn:
             started_at = perf_counter()
             jobs, lane = self._bypass.claim(refills_cap=self._caps.needs_refill())
-            if is_bypass := bool(jobs):
+            is_bypass = bool(jobs)
+            if is_bypass:
                 self._state = State.BUSY
             elif has_room:
                 jobs = self._claim_in_order()
@@ -248,7 +257,8 @@ class Claimer(ServiceThread):
             self._bypass.futile.clear()
         if len(admitted) < len(jobs):
             # Some of the others may be pending again, and their tenants have slots to refill.
-            self._state, running = State.BUSY, {job.id for job in admitted}
+            self._state = State.BUSY
+            running = {job.id for job in admitted}
             tenants = {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
             self._context.in_flight.note_below_caps(tenants)
         if self._sleeper.is_marked:

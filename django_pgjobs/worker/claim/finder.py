@@ -45,7 +45,8 @@ class WorkFinder:
 
     def poll(self) -> bool:
         """Return whether there may be jobs to claim or to stage, and note the refilled queues."""
-        connection, order = self.context.session.connection, self.context.order
+        connection = self.context.session.connection
+        order = self.context.order
         queues, unpaused, next_due = poll_queues(connection, limit=_MAX_POLLED)
         if len(queues) >= _MAX_POLLED:
             return True
@@ -88,7 +89,8 @@ class WorkFinder:
             queues = [*order.served.intersection(queues), *new]
         has_new = not order.served.issuperset(queues)
         order.add(queues)
-        order.forget_unused(lambda: {one.job.queue_name for one in self.context.in_flight.all()})
+        in_flight = self.context.in_flight
+        order.forget_unused(lambda: {attempt.job.queue_name for attempt in in_flight.all()})
         self.discover_at = monotonic() + DISCOVER_EVERY
         return has_new
 

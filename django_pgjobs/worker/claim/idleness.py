@@ -65,10 +65,12 @@ class IdleBackoff:
         self._listens = listens
         self._wait = POLL_EVERY
         self._polls_left = 0
-        self._worked_at = self._busy_since = monotonic()
+        self._worked_at = monotonic()
+        self._busy_since = self._worked_at
         #: The queues in the mark, or None while that is unknown.
         self._marked: frozenset[str] | None = frozenset()
-        self._marked_at = self._queue_added_at = 0.0
+        self._marked_at = 0.0
+        self._queue_added_at = 0.0
 
     @property
     def is_marked(self) -> bool:
@@ -150,11 +152,13 @@ class Sleeper(IdleBackoff):
     def sleep(self, longest: float, on_sleep: Callable[[], None]) -> None:
         """Sleep until woken, or until a full pool frees a slot. Calls ``on_sleep`` first."""
         self._follow_pooler()
-        capacity, order = self._context.capacity, self._context.order
+        capacity = self._context.capacity
+        order = self._context.order
         free = capacity.with_free_slots(order.served)
         full = order.served - free
         # A slot may have become free since the claim, and nobody announces its jobs again.
-        unread, self._skipped = full | self._skipped, frozenset()
+        unread = full | self._skipped
+        self._skipped = frozenset()
 
         def has_new_slot() -> bool:
             return bool(capacity.with_free_slots(unread)) or self._bypass.is_ready()
@@ -191,6 +195,7 @@ class Sleeper(IdleBackoff):
             self.withdraw()
 
     def _mark(self, queues: frozenset[str]) -> None:
-        connection, worker_id = self._context.session.connection, self._context.worker_id
+        connection = self._context.session.connection
+        worker_id = self._context.worker_id
         is_listed = mark_idle(connection, worker_id=worker_id, queues=queues)
         self.note_marked(queues if is_listed else frozenset())

@@ -91,7 +91,7 @@ class QueueOrder:
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())
-        queues = sorted(self.rank(self.active), key=lambda one: now < self._empty_until[one])
+        queues = sorted(self.rank(self.active), key=lambda queue: now < self._empty_until[queue])
         if self.is_strict:
             return queues
         # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
@@ -99,13 +99,16 @@ class QueueOrder:
             preferred = None
         self._has_just_preferred = preferred is not None
         expected = self.refilled if expects else ()
-        return sorted(queues, key=lambda one: (one != preferred, one not in expected))
+        return sorted(queues, key=lambda queue: (queue != preferred, queue not in expected))
 
     def rank(self, queues: Iterable[str]) -> list[str]:
         """Return the served ones of ``queues``, in the order of their turns."""
         return sorted(
             self.served.intersection(queues),
-            key=lambda one: (0.0 if self.is_strict else self._positions[one], self._ranks[one]),
+            key=lambda queue: (
+                0.0 if self.is_strict else self._positions[queue],
+                self._ranks[queue],
+            ),
         )
 
     def prefer(self, queue: str) -> None:
@@ -149,10 +152,12 @@ class QueueOrder:
     def add(self, queues: Iterable[str]) -> None:
         """Serve these queues too, with the default weight."""
         for queue in queues:
-            if (is_new := queue not in self._weights) or queue in self._used_at:
+            is_new = queue not in self._weights
+            if is_new or queue in self._used_at:
                 self._used_at[queue] = monotonic()
             if is_new:
-                self._ranks[queue] = next(reversed(self._ranks.values()), -1) + 1
+                last_rank = next(reversed(self._ranks.values()), -1)
+                self._ranks[queue] = last_rank + 1
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
                 self.note_refilled(queue)
@@ -162,10 +167,14 @@ class QueueOrder:
     def forget_unused(self, in_flight: Callable[[], Collection[str]]) -> None:
         """Stop serving the added queues that have long been empty, except those ``in_flight``."""
         oldest = sorted(self._used_at, key=self._used_at.__getitem__)[:-KEPT_QUEUES]
-        if unused := {one for one in oldest if monotonic() - self._used_at[one] >= FORGET_AFTER}:
+        unused = {queue for queue in oldest if monotonic() - self._used_at[queue] >= FORGET_AFTER}
+        if unused:
             for queue in unused.difference(in_flight()):
-                del self._weights[queue], self._ranks[queue], self._positions[queue]
-                del self._empty_until[queue], self._used_at[queue]
+                del self._weights[queue]
+                del self._ranks[queue]
+                del self._positions[queue]
+                del self._empty_until[queue]
+                del self._used_at[queue]
             self.served = frozenset(self._weights)
             self.active &= self.served
 
@@ -176,4 +185,8 @@ class QueueOrder:
             self._positions.setdefault(queue, self._virtual_time)
             self._empty_until[queue] = 0.0
         self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)
-        self.served, self.active = frozenset(queues), set(queues)
+        # Build both sets first, so that no call lets a claim run between the two changes.
+        served = frozenset(queues)
+        active = set(queues)
+        self.served = served
+        self.active = active

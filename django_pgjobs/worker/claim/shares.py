@@ -23,8 +23,9 @@ Held = Mapping[tuple[int, str], int]
 
 def find_rivals(next_jobs: Sequence[NextJob]) -> list[NextJob]:
     """Return the next jobs that no higher priority of their tenant precedes, most urgent first."""
-    rivals, highest = [], dict[int, int]()
-    for job in sorted(next_jobs, key=lambda one: one.claim_order):
+    rivals = []
+    highest: dict[int, int] = {}
+    for job in sorted(next_jobs, key=lambda job: job.claim_order):
         if job.priority >= highest.get(job.tenant_id, job.priority):
             highest[job.tenant_id] = job.priority
             rivals.append(job)
@@ -38,16 +39,19 @@ def share_slots(
     slots = min(room, max(1, ceil(load.size - load.taken)))
     needs = _find_needs(rivals, held, slots, load.jobs_per_slot)
     slots_of = {job.job_name: load.slots_of(job.job_name) for job in rivals}
-    dealt, of_tenants = Counter[NextJob](), Counter[int]()
+    dealt: Counter[NextJob] = Counter()
+    tenant_slots: Counter[int] = Counter()
     for _ in range(slots):
         (tenant,) = random.choices(list(needs), [max(need, 1e-9) for need in needs.values()])
         own = (job for job in rivals if job.tenant_id == tenant)
-        job = min(own, key=lambda one: (slots_of[one.job_name], load.times.turn_of(one.job_name)))
-        if job.room is None or of_tenants[tenant] < job.room:
+        job = min(
+            own, key=lambda rival: (slots_of[rival.job_name], load.times.turn_of(rival.job_name))
+        )
+        if job.room is None or tenant_slots[tenant] < job.room:
             most = max(1, min(room, job.room or room) // slots)
             dealt[job] += min(round(load.jobs_per_slot(job.job_name)), most)
             slots_of[job.job_name] += 1
-        of_tenants[tenant] += 1
+        tenant_slots[tenant] += 1
         needs[tenant] -= 1
     # The claim checks a cap for each pick by itself, so a capped tenant gets only its first.
     first = {job.tenant_id: job for job in reversed(dealt)}
@@ -75,8 +79,9 @@ def _find_needs(
     next_jobs: Sequence[NextJob], held: Held, more: int, per_unit: Callable[[str], float]
 ) -> dict[int, float]:
     """Return what each tenant lacks of its share once there is ``more``, as claim_jobs does."""
-    weights, has = {job.tenant_id: job.weight for job in next_jobs}, defaultdict[int, float](float)
+    weights = {job.tenant_id: job.weight for job in next_jobs}
+    used: defaultdict[int, float] = defaultdict(float)
     for (tenant, name), jobs in held.items():
-        has[tenant] += jobs / per_unit(name)
-    per_weight = (sum(has[tenant] for tenant in weights) + more) / sum(weights.values())
-    return {tenant: max(0.0, per_weight * weights[tenant] - has[tenant]) for tenant in weights}
+        used[tenant] += jobs / per_unit(name)
+    per_weight = (sum(used[tenant] for tenant in weights) + more) / sum(weights.values())
+    return {tenant: max(0.0, per_weight * weights[tenant] - used[tenant]) for tenant in weights}

@@ -89,9 +89,12 @@ class TenantWalk:
         # The mean stays fixed during a round. Otherwise a tenant with light neighbors would get
         # more than one with heavy neighbors.
         if self._walks and (ends_round or not self.has_full_round):
-            self.mean_weight, self.has_full_round = self._weights / self._walks, ends_round
+            self.mean_weight = self._weights / self._walks
+            self.has_full_round = ends_round
         if ends_round:
-            self._distance, self._weights, self._walks = 0, 0.0, 0
+            self._distance = 0
+            self._weights = 0.0
+            self._walks = 0
             # A new offset, so that different tenants have their shares rounded up next.
             self.offset = random.random()
 
@@ -151,12 +154,13 @@ class TenantWalker:
     ) -> Iterator[str]:
         """Yield the queues that may have jobs. One statement rules out any number of others."""
         order = self.order
-        if lists_first := order.should_list(expects=expects):
+        lists_first = order.should_list(expects=expects)
+        if lists_first:
             order.note_listed(list_queues(connection))
         tried = order.candidates(expects=expects)
         if order.compares_priorities and len(tried) > 1:
             priorities = read_next_priorities(connection, tried)
-            tried = sorted(order.rank(tried), key=lambda one: -priorities.get(one, -inf))
+            tried = sorted(order.rank(tried), key=lambda queue: -priorities.get(queue, -inf))
         yield from tried
         # The worker may go to sleep next, which it must not do on the word of an old list.
         if order.has_many and not (lists_first or is_hurried()):
@@ -172,15 +176,18 @@ class TenantWalker:
         walk = self.walks.get(queue)
         if walk is None:
             if len(self.walks) >= len(self.order.served):
-                self.walks = {q: self.walks[q] for q in self.walks.keys() & self.order.served}
+                still_served = self.walks.keys() & self.order.served
+                self.walks = {name: self.walks[name] for name in still_served}
             # A random starting point spreads workers that start together across the tenants.
-            walk = self.walks[queue] = TenantWalk(
+            walk = TenantWalk(
                 after_tenant=self.random.randrange(-1, 2**16),
                 mean_weight=self.default_weight,
                 offset=self.random.random(),
             )
+            self.walks[queue] = walk
         for takes_all in (False, True):
-            distance, has_room = 0, False
+            distance = 0
+            has_room = False
             for _ in range(_MAX_WALKS):
                 start = walk.after_tenant
                 claim = self._claim_once(connection, queue, limit, first_takes_all=takes_all)

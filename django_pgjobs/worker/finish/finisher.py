@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from enum import Enum, auto
 from functools import partial
 from queue import Empty, SimpleQueue
 from random import Random
@@ -66,6 +67,15 @@ _REJECTED_RESULT: Final = encode_unkept("The database rejected the result. See t
 _REJECTED_ERROR: Final = "The database rejected the text of this error. See the worker's log."
 
 
+class _Command(Enum):
+    """What the finisher's queue carries besides outcomes."""
+
+    #: Check again when output is due.
+    WAKE = auto()
+    #: Stop once the outcomes ahead of this are recorded.
+    STOP = auto()
+
+
 class Finisher(ServiceThread):
     """The thread that records outcomes, and then unblocks the jobs that were waiting for them.
 
@@ -112,9 +122,9 @@ class Finisher(ServiceThread):
         self._unblocker = unblocker
         self._suspicion = Suspicion(session, lambda on: complete_jobs(on, [], worker_id=worker_id))
         self.reports = ReportThread()
-        # None marks the end: see stop(). An empty tuple only wakes the thread.
-        self._submitted: SimpleQueue[Ended | tuple[()] | None] = SimpleQueue()
-        self.output = OutputWriter(session, worker_id, wake=partial(self._submitted.put, ()))
+        self._submitted: SimpleQueue[Ended | _Command] = SimpleQueue()
+        wake = partial(self._submitted.put, _Command.WAKE)
+        self.output = OutputWriter(session, worker_id, wake=wake)
         self._batches: deque[Sequence[Ended]] = deque()
         self._locked: list[Ended] = []
         self._retry_locked_at = 0.0
@@ -141,7 +151,7 @@ class Finisher(ServiceThread):
         An outcome that is still unrecorded by then, for example because its row stays locked, is
         lost. That job runs again when its lease expires.
         """
-        self._submitted.put(None)
+        self._submitted.put(_Command.STOP)
         self.join(timeout)
         self._stopping.set()
         self.reports.stop(timeout=timeout)
@@ -173,13 +183,15 @@ class Finisher(ServiceThread):
     def _save_output(self) -> None:
         if (due_in := self.output.due_in()) is None:
             return
-        if not due_in or any(one.context._output for batch in self._batches for one, _ in batch):
+        attempts = (attempt for batch in self._batches for attempt, _ in batch)
+        if due_in == 0 or any(attempt.context._output for attempt in attempts):
             self._note_progress()
             self.output.save()
 
     def _check_reserved(self) -> None:
         """Before the first outcome, drop the connection if it has broken since the start."""
-        reserved, self._reserved = self._reserved, None
+        reserved = self._reserved
+        self._reserved = None
         if reserved is not None:
             try:
                 reserved.execute("SELECT 1")
@@ -228,8 +240,8 @@ class Finisher(ServiceThread):
             timeout = RETRY_LOCKED_EVERY
         with suppress(Empty):
             item = self._submitted.get(timeout=timeout)
-            while item is not None:
-                if item:
+            while item is not _Command.STOP:
+                if item is not _Command.WAKE:
                     batch.append(item)
                 if len(batch) >= BATCH:
                     return batch
@@ -240,7 +252,7 @@ class Finisher(ServiceThread):
     def _set_locked_aside(self, batch: Sequence[Ended]) -> Sequence[Ended]:
         """Keep the outcomes of locked jobs for later, and return the rest."""
         locked = self._find_locked(batch)
-        aside = [item for item in batch if item[0].job.id in locked]
+        aside, free = _split_by_lock(batch, locked)
         if aside:
             self._in_flight.set_aside([attempt for attempt, _ in aside])
             for attempt, _ in aside:
@@ -248,7 +260,7 @@ class Finisher(ServiceThread):
             self._locked += aside
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))
-        return [item for item in batch if item[0].job.id not in locked]
+        return free
 
     def _take_unlocked(self) -> list[Ended]:
         """Return the outcomes that were set aside and are no longer locked."""
@@ -256,8 +268,7 @@ class Finisher(ServiceThread):
             return []
         with self._session.lock:
             locked = self._find_locked(self._locked)
-        free = [item for item in self._locked if item[0].job.id not in locked]
-        self._locked = [item for item in self._locked if item[0].job.id in locked]
+        self._locked, free = _split_by_lock(self._locked, locked)
         self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
         return free
 
@@ -273,7 +284,8 @@ class Finisher(ServiceThread):
         rejected = [attempt for attempt, _ in batch if attempt.job.id not in stored]
         stored |= cancel_unrecorded(self._session.connection, rejected, self._worker_id)
         # No statement follows, so a retry can't count or report an attempt twice.
-        recorded, noted = [], []
+        recorded = []
+        noted = []
         for attempt, outcome in batch:
             if (job := stored.get(attempt.job.id)) is not None:
                 recorded.append((attempt.job, outcome))
@@ -282,11 +294,12 @@ class Finisher(ServiceThread):
                 # The metric of dead jobs has an alert.
                 status = JobStatus.FAILED if ending and is_expected(ending) else job.status
                 noted.append((attempt, how, status))
-                self.deaths += status == JobStatus.DEAD
+                if status == JobStatus.DEAD:
+                    self.deaths += 1
                 if job.batch_id is not None:
                     attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
                 if ids := list(job.cancelled_ids):
-                    attempt.job.gates = [*attempt.job.gates, *(f"{JOB}{one}" for one in ids)]
+                    attempt.job.gates = [*attempt.job.gates, *(f"{JOB}{job_id}" for job_id in ids)]
                     signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="dependency")
             self.reports.submit(attempt, job)
         self._tally.note(recorded)
@@ -351,6 +364,13 @@ class Finisher(ServiceThread):
         return []
 
 
+def _split_by_lock(batch: Sequence[Ended], locked: set[JobId]) -> tuple[list[Ended], list[Ended]]:
+    """Return the outcomes of the ``locked`` jobs, and the others."""
+    held = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id in locked]
+    free = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id not in locked]
+    return held, free
+
+
 def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     """Return an outcome with its texts in ASCII, for a database that is not UTF-8."""
     texts: dict[str, Any] = {
@@ -362,7 +382,9 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
 
 
 def _exhaustions(batch: Sequence[Ended]) -> list[Ending]:
-    return [one for _, one in batch if isinstance(one, Ending) and one.exhausted_gate]
+    return [
+        outcome for _, outcome in batch if isinstance(outcome, Ending) and outcome.exhausted_gate
+    ]
 
 
 def _measured_as(ending: Ending, stored: EndedJob) -> str:
@@ -385,14 +407,16 @@ def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:
     endings: list[Ended] = []
     parts = [successes, endings]
     seen: set[int] = set()
-    for item in batch:
-        job_id = item[0].job.id
+    for attempt, outcome in batch:
+        job_id = attempt.job.id
         if job_id in seen:
-            successes, endings = [], []
+            successes = []
+            endings = []
             parts += [successes, endings]
             seen.clear()
         seen.add(job_id)
-        (endings if isinstance(item[1], Ending) else successes).append(item)
+        part = endings if isinstance(outcome, Ending) else successes
+        part.append((attempt, outcome))
     if _exhaustions(endings):
         # Or the successes would hand their permits to further jobs.
         parts[-2:] = endings, successes

@@ -120,7 +120,9 @@ class Heartbeat(ServiceThread):
         self._on_unwanted = on_unwanted
         self._on_isolation = on_isolation
         self._renewed_at = monotonic()
-        self._beat_at = self._check_at = self._report_at = 0.0
+        self._beat_at = 0.0
+        self._check_at = 0.0
+        self._report_at = 0.0
         self._checked: frozenset[FenceToken] = frozenset()
         self._stored: dict[tuple[JobId, FenceToken], str] = {}
 
@@ -149,7 +151,8 @@ class Heartbeat(ServiceThread):
     def beat(self) -> None:
         """Renew the lease of every attempt in flight, and update the worker's row."""
         attempts = self._in_flight.all()
-        self._recorded_queues = queues = self._queues()
+        queues = self._queues()
+        self._recorded_queues = queues
         self._recorded_stop = self._is_told_to_stop()
         connection = self._session.connection
         started_at = monotonic()
@@ -193,24 +196,27 @@ class Heartbeat(ServiceThread):
 
     def check_now(self, attempts: Sequence[Attempt]) -> None:
         """Look for lost leases and cancellations among some attempts."""
-        connection, keys = self._session.connection, [attempt.key for attempt in attempts]
+        connection = self._session.connection
+        keys = [attempt.key for attempt in attempts]
         renewals = check_leases(connection, keys, worker_id=self._worker_id)
         self._apply(connection, attempts, renewals)
 
     def report(self) -> None:
         """Store the progress that has changed since the last call."""
-        reported = {
-            attempt.key: text
-            for attempt in self._in_flight.all()
-            if not (attempt.has_ended or attempt.is_lost)
-            and (progress := reported_progress(attempt.context)) is not None
-            and (text := progress.encode()) is not None
-        }
+        reported = {}
+        for attempt in self._in_flight.all():
+            if attempt.has_ended or attempt.is_lost:
+                continue
+            progress = reported_progress(attempt.context)
+            if progress is not None and (encoded := progress.encode()) is not None:
+                reported[attempt.key] = encoded
         stored = {key: text for key, text in reported.items() if self._stored.get(key) == text}
         changed = {key: text for key, text in reported.items() if key not in stored}
         if changed:
             written = report_progress(self._session.connection, changed, worker_id=self._worker_id)
-            stored |= {key: text for key, text in changed.items() if key[1] in written}
+            for (job_id, token), text in changed.items():
+                if token in written:
+                    stored[job_id, token] = text
         self._stored = stored
 
     def _renew(self, connection: Executor, attempts: Sequence[Attempt]) -> None:
@@ -253,7 +259,8 @@ class Heartbeat(ServiceThread):
     def _report_inspection(self, connection: Executor, attempt: Attempt) -> None:
         # Only an outage may interrupt the heartbeat, not a missing privilege or an invalid key.
         with errors_logged("Could not report a job's stack", but=(psycopg.OperationalError,)):
-            job, snapshot = attempt.job, self._inspect(attempt)
+            job = attempt.job
+            snapshot = self._inspect(attempt)
             values = encode_inspection(
                 snapshot.stack, snapshot.log, job_name=job.job_name, tenant_id=job.tenant_id
             )

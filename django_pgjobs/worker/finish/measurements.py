@@ -97,7 +97,7 @@ class Measurements:
             for (queue, job_name, outcome, status), seconds in groups.items():
                 if outcome == Outcome.LOST:
                     self._counts[LOST, queue, job_name] += len(seconds)
-                elif times := [one for one in seconds if one is not None]:
+                elif times := [run_time for run_time in seconds if run_time is not None]:
                     self._times[outcome, queue, job_name].add(times)
                 if status == JobStatus.DEAD:
                     self._counts[DEAD, queue, job_name] += len(seconds)
@@ -108,8 +108,10 @@ class Measurements:
         """Write the measurements. After a database error they are kept for the next call."""
         self._write_minutes(connection)
         with self._lock:
-            times, self._times = self._times, defaultdict(_Times)
-            counts, self._counts = self._counts, Counter()
+            times = self._times
+            self._times = defaultdict(_Times)
+            counts = self._counts
+            self._counts = Counter()
         self._unwritten += _statistics_of(times, counts)
         if self._unwritten:
             add_statistics(connection, self._unwritten, release=self._release)
@@ -117,7 +119,8 @@ class Measurements:
 
     def _write_minutes(self, connection: psycopg.Connection[Any]) -> None:
         with self._lock:
-            counts, self._minutes = self._minutes, Counter()
+            counts = self._minutes
+            self._minutes = Counter()
         rows = [
             MinuteCount(
                 queue,

@@ -58,7 +58,8 @@ class _Stream:
                 continue
             whole = escaped("".join(text for _, text in run))
             text = whole[: max(MAX_OUTPUT - self.size, 0)]
-            if is_cut := len(text) < len(whole):
+            is_cut = len(text) < len(whole)
+            if is_cut:
                 self.cut.add(key)
             self.size += len(text)
             self.sizes[key] += len(text)
@@ -66,7 +67,8 @@ class _Stream:
             piece = NewPiece(*output.key, self.number, *key, section.is_closed, is_cut, text)
             piece.is_discard = section.is_discard
             if output.seals and text:
-                piece.text, piece.plain_length = OUTPUT.dumps(piece.id, text), len(text)
+                piece.text = OUTPUT.dumps(piece.id, text)
+                piece.plain_length = len(text)
             yield piece
 
 
@@ -124,9 +126,8 @@ class OutputWriter:
                 self._append()
         except psycopg.Error as error:
             # A missing grant or migration must not hold up the outcomes of all jobs.
-            if is_transient(error) and not isinstance(
-                error, InsufficientPrivilege | UndefinedTable
-            ):
+            is_not_set_up = isinstance(error, InsufficientPrivilege | UndefinedTable)
+            if is_transient(error) and not is_not_set_up:
                 raise
             self._give_up(error)
         self._taken.clear()
@@ -136,8 +137,8 @@ class OutputWriter:
             self._waiting.popleft().release()
 
     def _open_streams(self) -> None:
-        new = {one.key[1]: one for one in self._taken if one not in self._streams}
-        if later := [one.key for one in new.values() if one.claims > 1]:
+        new = {output.key[1]: output for output in self._taken if output not in self._streams}
+        if later := [output.key for output in new.values() if output.claims > 1]:
             for kept in resume_output(self._session.connection, later, worker_id=self._worker_id):
                 self._streams[new[kept.fence_token]] = _Stream(kept.size, set(kept.closed))
         for output in new.values():
@@ -158,17 +159,22 @@ class OutputWriter:
     def _discard(self) -> None:
         """Delete discarded text. This precedes its mark, which makes readers count their rows."""
         section_of = attrgetter("fence_token", "step", "in_step")
-        if marks := {section_of(one): one for one in self._pieces if one.is_discard}:
-            discard_output(self._session.connection, [*marks.values()], worker_id=self._worker_id)
-            self._pieces = [
-                one for one in self._pieces if one.number >= marks.get(section_of(one), one).number
-            ]
+        marks = {section_of(piece): piece for piece in self._pieces if piece.is_discard}
+        if not marks:
+            return
+        discard_output(self._session.connection, [*marks.values()], worker_id=self._worker_id)
+        kept = []
+        for piece in self._pieces:
+            mark = marks.get(section_of(piece))
+            if mark is None or piece.number >= mark.number:
+                kept.append(piece)
+        self._pieces = kept
 
     def _insert(self, pieces: list[NewPiece]) -> None:
         try:
             append_output(self._session.connection, pieces, worker_id=self._worker_id)
         except UntranslatableCharacter:
-            pieces = [replace(one, text=as_ascii(one.text)) for one in pieces]
+            pieces = [replace(piece, text=as_ascii(piece.text)) for piece in pieces]
             append_output(self._session.connection, pieces, worker_id=self._worker_id)
 
     def _give_up(self, error: psycopg.Error) -> None:

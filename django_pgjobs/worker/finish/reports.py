@@ -66,14 +66,18 @@ class ReportThread(VitalThread):
     def __init__(self) -> None:
         super().__init__(self._serve, name="pgjobs-reports")
         # Each report, and the attempt to release after it. None marks the end.
-        self._queued = SimpleQueue[tuple[Callable[[], None], Attempt | None] | None]()
+        self._queued: SimpleQueue[tuple[Callable[[], None], Attempt | None] | None] = SimpleQueue()
         self._resumed = threading.Event()
         self._lock = threading.Lock()
         self._calls: dict[Attempt, _Call] = {}
         # Most attempts. These are counted without the lock, at which all slots would line up.
         self._small: set[Attempt] = set()
-        self._calls_size = self._made = self._dropped = self._garbage = 0
-        self._stalls_at = self._collect_at = 0.0
+        self._calls_size = 0
+        self._made = 0
+        self._dropped = 0
+        self._garbage = 0
+        self._stalls_at = 0.0
+        self._collect_at = 0.0
 
     def expect(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Count a finished attempt until it is reported or released."""
@@ -101,7 +105,11 @@ class ReportThread(VitalThread):
         """Stop counting an attempt."""
         if attempt in self._small:
             self._small.remove(attempt)
-        elif not (self._is_in_call(attempt) and self._leave_call(attempt)):
+        elif self._is_in_call(attempt):
+            was_last = self._leave_call(attempt)
+            if not was_last:
+                return
+        else:
             return
         self._stalls_at = monotonic() + _STALLED_AFTER
         if not self._resumed.is_set() and self._size() <= _RESUME_AT:
@@ -120,20 +128,20 @@ class ReportThread(VitalThread):
     def submit(self, attempt: Attempt, stored: EndedJob | None) -> None:
         """Report what was recorded of an attempt, if anything, and release it. Never waits."""
         # Its exception refers to the attempt, and would wait for the garbage collector.
-        make, attempt.report = attempt.report, None
-        is_unreported = make is None and isinstance(attempt.outcome, Ending)
+        make_report, attempt.report = attempt.report, None
+        is_unreported = make_report is None and isinstance(attempt.outcome, Ending)
         if is_unreported and stored and was_interrupted(attempt, stored):
             # A pool that does its own reporting doesn't learn of this.
-            make = _abridged_report(attempt)
-        if make is None or stored is None:
+            make_report = _abridged_report(attempt)
+        if make_report is None or stored is None:
             if self._small or self._calls:
                 self.release(attempt)
         elif not self.is_alive():
-            make(stored)
+            make_report(stored)
         elif attempt in self._small or self._is_in_call(attempt):
-            self._queued.put((partial(make, stored), attempt))
+            self._queued.put((partial(make_report, stored), attempt))
         elif self._queued.qsize() < _MAX_QUEUED:
-            self._queued.put((partial(make, stored), None))
+            self._queued.put((partial(make_report, stored), None))
         else:
             self._dropped += 1
 
@@ -159,28 +167,32 @@ class ReportThread(VitalThread):
     def _leave_call(self, attempt: Attempt) -> bool:
         """Return whether the attempt was the last of its call, whose memory is then free."""
         with self._lock:
-            call = self._calls[first := attempt.together[0]]
+            first = attempt.together[0]
+            call = self._calls[first]
             call.attempts.remove(attempt)
             if not call.attempts:
-                self._calls_size -= self._calls.pop(first).size
+                del self._calls[first]
+                self._calls_size -= call.size
             return not call.attempts
 
     def _collect_garbage(self, size: int) -> None:
         """Free errors and chunks in reference cycles. Python counts objects, and not bytes."""
         self._garbage += size
         if self._garbage >= 2 * _MAX_BYTES and monotonic() >= self._collect_at and gc.isenabled():
-            self._garbage, began = 0, thread_time()
+            began = thread_time()
+            self._garbage = 0
             gc.collect()
             self._collect_at = monotonic() + (thread_time() - began) / _COLLECTION_SHARE
 
     def _serve(self) -> None:
         announced = 0
         while (item := self._queued.get()) is not None:
-            make, counted = item
-            make()
-            if counted is not None:
-                self.release(counted)
-            del item, make, counted
+            make_report, attempt = item
+            make_report()
+            if attempt is not None:
+                self.release(attempt)
+            # Or they would keep the job's data in memory until the next report.
+            del item, make_report, attempt
             self._made += 1
             if dropped := self._dropped - announced:
                 announced += dropped
@@ -194,7 +206,8 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
     """Estimate the bytes that running an attempt has left in memory."""
     if attempt.started_at is None:
         return 0
-    if FILE_MARK in (payload := attempt.job.payload):
+    payload = attempt.job.payload
+    if FILE_MARK in payload:
         return _LARGE
     if isinstance(outcome, Success):
         return len(payload) + len(outcome.result or "")
@@ -203,10 +216,11 @@ def _size_of(attempt: Attempt, outcome: AttemptOutcome) -> int:
 
 def _abridged_report(attempt: Attempt) -> Callable[[EndedJob], None]:
     """Return what reports an attempt without its error, arguments and context variables."""
-    job, full = replace(attempt.job, payload=""), attempt.context
-    context = context_of(job, WorkerId(full.worker_id), threading.Event())
-    context.max_attempts = full.max_attempts
+    job = replace(attempt.job, payload="")
+    context = context_of(job, WorkerId(attempt.context.worker_id), threading.Event())
+    context.max_attempts = attempt.context.max_attempts
     copy = Attempt(job, context, attempt.pool, seconds=attempt.seconds)
-    if isinstance(ending := attempt.outcome, Ending):
+    ending = attempt.outcome
+    if isinstance(ending, Ending):
         copy.outcome = replace(ending, error_message=None, traceback=None, log=None, payload=None)
     return partial(report, copy, None)

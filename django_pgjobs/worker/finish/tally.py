@@ -104,7 +104,8 @@ class Tally:
         definition = self._counted().get(job.job_name)
         if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
-        budget, subject = definition.retry_budget, f"job {definition.name}"
+        budget = definition.retry_budget
+        subject = f"job {definition.name}"
         with self._lock:
             here = self._counts[subject]
             known = self._totals.get(subject, Outcomes(subject, 0, 0))
@@ -184,10 +185,11 @@ class Tally:
     def _exchange(self, connection: psycopg.Connection[Any]) -> None:
         self._declare(connection)
         with self._lock:
-            counts, self._counts = self._counts, defaultdict(_Count)
+            counts = self._counts
+            self._counts = defaultdict(_Count)
             self._failing_urls.forget_successes()
-        keys = {subject: one.declared for subject, one in counts.items() if one.declared}
-        every = self._periods | {subject: one.period for subject, one in keys.items()}
+        keys = {subject: count.declared for subject, count in counts.items() if count.declared}
+        every = self._periods | {subject: breaker.period for subject, breaker in keys.items()}
         given = [
             Outcomes(subject, counts[subject].successes, counts[subject].failures)
             for subject in every
@@ -198,7 +200,9 @@ class Tally:
             try:
                 _watch(connection, {key: keys[key] for key in keys if counts[key].failures})
                 now = monotonic()
-                ages = [timedelta(seconds=now - counts[one.subject].failed_at) for one in given]
+                ages = [
+                    timedelta(seconds=now - counts[count.subject].failed_at) for count in given
+                ]
                 found = count_outcomes(
                     connection, given, periods=periods, ages=ages, worker_id=self._worker_id
                 )
@@ -207,18 +211,23 @@ class Tally:
                 raise
             with self._lock:
                 # A subject with no outcome in its period is not read again.
-                self._totals = {one.subject: one for one in found if one.successes or one.failures}
+                self._totals = {
+                    total.subject: total for total in found if total.successes or total.failures
+                }
         if any(count.failures for count in given):
             _open_breakers(connection)
 
     def _declare(self, connection: psycopg.Connection[Any]) -> None:
-        version, now = self._registry.version, monotonic()
+        version = self._registry.version
+        now = monotonic()
         if self._declared_version == version and now < self._declare_at:
             return
         # Even with no breakers: older code may have declared one for this worker's jobs.
-        breakers, known = self._registry.breakers(), self._registry.names
+        breakers = self._registry.breakers()
+        known = self._registry.names
         if not declare_breakers(connection, breakers, known=known):
-            self._declared_version, self._declare_at = version, now + _DECLARE_EVERY
+            self._declared_version = version
+            self._declare_at = now + _DECLARE_EVERY
 
     def _restore(self, counts: Mapping[str, _Count]) -> None:
         with self._lock:
@@ -253,7 +262,10 @@ def _calls_of(outcome: AttemptOutcome) -> list[bool]:
         return [False]
     if outcome.fault in OWN_FAULTS:
         return []
-    return [False] * outcome.successful_calls + [True] * _is_failure(outcome)
+    calls = [False] * outcome.successful_calls
+    if _is_failure(outcome):
+        calls.append(True)
+    return calls
 
 
 def _is_failure(ending: Ending) -> bool:
