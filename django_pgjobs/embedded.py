@@ -48,7 +48,7 @@ from .worker.run.connections.cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.startup import flush_each_line, note_embedding
 from .worker.watchdog import empty_context
-from .worker.worker import StopReason, Worker
+from .worker.worker import ExitReason, Worker
 
 if TYPE_CHECKING:
     from .alerts.watcher import Watcher
@@ -242,7 +242,7 @@ class EmbeddedWorker:
             )
             checks.run(self.options.served)
             with checks.checkups():
-                if self._stopping.is_set() or worker.run() is StopReason.ASKED:
+                if self._stopping.is_set() or worker.run() is ExitReason.ASKED:
                     return
             logger.error("the embedded worker stopped unexpectedly and will be restarted")
             self._stopping.wait(_RESTART_AFTER.total_seconds())

@@ -35,7 +35,7 @@ from ..worker.startup import flush_each_line
 from ..worker.startup_checks import StartupChecks
 from ..worker.supervisor import Supervisor
 from ..worker.watchdog import VitalThread
-from ..worker.worker import StopReason, Worker
+from ..worker.worker import ExitReason, Worker
 from .autoreload import Reloader
 from .liveness import run_maintenance
 from .preflight import wait_for_schemas
@@ -157,12 +157,12 @@ def run_worker(
                 is_stopping=lambda: worker.is_stopping,
                 stop_timeout=options.settings.shutdown_timeout + LONGEST_DRAIN,
             )
-    if reloader and reason is StopReason.ASKED:
+    if reloader and reason is ExitReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
     return Exit(
         reason.value or int(not is_maintained),
         has_unfinished_handlers=worker.has_unfinished_handlers,
-        needs_restart=reason not in {StopReason.ASKED, StopReason.JOBS_DIED},
+        needs_restart=reason not in {ExitReason.ASKED, ExitReason.JOBS_DIED},
     )
 
 

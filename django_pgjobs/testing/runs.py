@@ -220,7 +220,7 @@ def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
             ended = worker.execute_uncommitted(attempt)
         failures = {one: _failure(one, outcome, errors) for one, outcome in ended}
     worker.abandon(attempt)
-    return [_run_of(one, Outcome.LOST, failures.get(one)) for one in attempt.together]
+    return [_run_of(one, Outcome.LOST, failures.get(one)) for one in attempt.chunk_members]
 
 
 def _failure(

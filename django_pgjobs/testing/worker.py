@@ -43,7 +43,7 @@ from ..store.claim import list_queues, stage_jobs
 from ..store.connections.sessions import Session
 from ..store.finish import AttemptOutcome, Ending
 from ..store.maintenance.upkeep import end_pauses, read_clock, reap_leases
-from ..worker.attempts import Attempt
+from ..worker.attempts import Attempt, Submission
 from ..worker.claim.queue_order import QueueOrder
 from ..worker.feed import Feed
 from ..worker.finish.output import OutputWriter
@@ -58,9 +58,6 @@ from ..worker.worker import Worker
 from .clock import count_for_quotas
 from .connections import worker_connections
 from .session import CallersSession
-
-#: A finished attempt and its outcome.
-Ended = tuple[Attempt, AttemptOutcome]
 
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
@@ -198,7 +195,7 @@ class InlineWorker(Worker):
 
         A thread couldn't see the test's transaction, and would make tests depend on time.
         """
-        for one in attempt.together:
+        for one in attempt.chunk_members:
             one.context._relay = partial(self._relay, one, count())  # noqa: SLF001
 
     @uninterruptible
@@ -214,21 +211,21 @@ class InlineWorker(Worker):
             if can_read:
                 self._feed.heartbeat.check_now([attempt])
 
-    def execute(self, attempt: Attempt) -> Sequence[Ended]:
+    def execute(self, attempt: Attempt) -> Sequence[Submission]:
         """Run an attempt's handler, and return the outcome of each job in its chunk.
 
         As in a worker, the handler gets fresh context variables, without the test's language and
         time zone.
         """
-        ended: list[Ended] = []
-        for one in attempt.together:
+        ended: list[Submission] = []
+        for one in attempt.chunk_members:
             one.record = lambda *pair: ended.append(pair)
         with worker_connections():
             Context().run(self._execute, attempt)
             clean_connections()
         return ended
 
-    def finish(self, ended: Sequence[Ended]) -> None:
+    def finish(self, ended: Sequence[Submission]) -> None:
         """Record outcomes."""
         for attempt, outcome in ended:
             self._feed.finisher.submit(attempt, self._with_longest_backoff(attempt, outcome))
@@ -236,7 +233,7 @@ class InlineWorker(Worker):
         # Flush the counts now, so that breakers and retry budgets react deterministically.
         self._feed.tally.exchange(self._session.connection)
 
-    def execute_uncommitted(self, attempt: Attempt) -> Sequence[Ended]:
+    def execute_uncommitted(self, attempt: Attempt) -> Sequence[Submission]:
         """Like ``execute``, but roll back an atomic job's transaction, as a crash would."""
         definition, alias = self._registry.find(attempt.job.job_name), self._settings.database
         if definition is None or not definition.atomic:
@@ -249,8 +246,8 @@ class InlineWorker(Worker):
     def abandon(self, attempt: Attempt) -> None:
         """Drop an attempt and its chunk as a crashed worker would, and expire their leases."""
         self._feed.finisher.output.save()
-        self._feed.in_flight.remove(attempt.together)
-        ids = [one.job.id for one in attempt.together]
+        self._feed.in_flight.remove(attempt.chunk_members)
+        ids = [one.job.id for one in attempt.chunk_members]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
         rows.update(lease_expires=F("locked_at") - _INSTANT)
 

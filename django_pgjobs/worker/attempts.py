@@ -149,12 +149,12 @@ class Attempt:
         return self.job.id, self.job.fence_token
 
     @property
-    def together(self) -> Sequence[Attempt]:
+    def chunk_members(self) -> Sequence[Attempt]:
         """The attempts whose outcome this handler call decides."""
         return self.chunk or (self,)
 
     @property
-    def running(self) -> JobContext:
+    def handler_context(self) -> JobContext:
         """The context in which the handler runs: in a chunk, that of the first decoded job."""
         for member in self.chunk:
             if isinstance(member.context, ChunkedJob) and member.context.chunk:
@@ -166,7 +166,7 @@ class Attempt:
         """Whether the handler has timed out or was told to stop."""
         if not self.chunk:
             return self.context._is_cut_short or bool(self.context._stop_reason)
-        if self.running._is_cut_short:
+        if self.handler_context._is_cut_short:
             return True
         return all(member.context._stop_reason for member in self.chunk)
 
@@ -184,6 +184,10 @@ class Attempt:
     def is_suspect(self) -> bool:
         """True if the job may be a poison pill. A suspect runs alone in a child process."""
         return self.job.losses >= SUSPECT_AFTER
+
+
+#: A finished attempt and its outcome, which is not recorded yet.
+Submission = tuple[Attempt, AttemptOutcome]
 
 
 def line_up(waiting: deque[Attempt], attempts: Iterable[Attempt]) -> None:
@@ -264,7 +268,7 @@ class AttemptsInFlight:
                 self._loads[pool].add([call.job.job_name for call in calls])
             for attempt in attempts:
                 if attempt.job.expires_in and self._loads[attempt.pool].has_prefetched:
-                    first = attempt.together[0]
+                    first = attempt.chunk_members[0]
                     start_by = monotonic() + attempt.job.expires_in
                     first.start_by = min(start_by, first.start_by or start_by)
 
@@ -297,7 +301,7 @@ class AttemptsInFlight:
         for attempt in self.all():
             if not gates.isdisjoint(attempt.job.gates):
                 attempt.is_withdrawn = True
-                attempt.together[0].is_withdrawn = True
+                attempt.chunk_members[0].is_withdrawn = True
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""

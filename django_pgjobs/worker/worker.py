@@ -61,7 +61,7 @@ _RECHECK_EMPTY_EVERY: Final = 0.1
 _SUSPECT_DELAY: Final = timedelta(seconds=10)
 
 
-class StopReason(Enum):
+class ExitReason(Enum):
     """Why a worker stopped. The value is its exit code."""
 
     #: stop() was called, for example on SIGTERM. See management/worker_process.py.
@@ -109,10 +109,10 @@ class Worker:
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
         self._stopping = threading.Event()
-        self._stop_reason: StopReason | None = None
+        self._exit_reason: ExitReason | None = None
         self._restart_by: float | None = None
         # SimpleQueue.put() is reentrant, so a signal handler can call stop().
-        self._stops: SimpleQueue[StopReason] = SimpleQueue()
+        self._stops: SimpleQueue[ExitReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
         self._feeds = [self._feed_class(one, registry, shared) for one in options.served]
         self._pools = self._new_pools(registry)
@@ -146,8 +146,8 @@ class Worker:
             worker_id=self.worker_id,
             random=self._random,
             on_stuck_threads=self._plan_restart,
-            on_stuck_loop=lambda: self._stops.put(StopReason.STUCK),
-            on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
+            on_stuck_loop=lambda: self._stops.put(ExitReason.STUCK),
+            on_exhaustion=lambda: self._stops.put(ExitReason.EXHAUSTED),
             may_start=self._may_start,
         )
 
@@ -169,13 +169,13 @@ class Worker:
 
     def _is_told_to_stop(self) -> bool:
         # Any other reason may be a job's fault, even if a signal follows.
-        return self._stop_reason is StopReason.ASKED
+        return self._exit_reason is ExitReason.ASKED
 
     def stop(self) -> None:
         """Request a graceful shutdown. Safe to call from a signal handler."""
-        self._stops.put(StopReason.ASKED)
+        self._stops.put(ExitReason.ASKED)
 
-    def run(self) -> StopReason:
+    def run(self) -> ExitReason:
         """Run jobs until there is a reason to stop, shut down gracefully, and return the reason.
 
         On shutdown the worker stops claiming and requeues the jobs that have not started. Running
@@ -183,16 +183,16 @@ class Worker:
         attempt is not counted, but a started job with ``max_attempts=1`` becomes dead instead.
         """
         if not self._prepare_process():
-            return StopReason.ASKED if self.is_stopping else StopReason.FAILED
+            return ExitReason.ASKED if self.is_stopping else ExitReason.FAILED
         logger.info(
             "worker started: worker=%s queues=%s concurrency=%s",
             self.worker_id,
             ",".join(self._feeds[0].order.names),
             self._options.concurrency,
         )
-        with thread_deaths(lambda: self._stops.put(StopReason.FAILED)):
+        with thread_deaths(lambda: self._stops.put(ExitReason.FAILED)):
             self._start()
-            reason = self._stop_reason = self._wait_for_reason()
+            reason = self._exit_reason = self._wait_for_reason()
             self._stopping.set()
             self._wake_claimers()
             log_aside(
@@ -205,14 +205,14 @@ class Worker:
         if self._extension:
             self._extension.worker_stopped()
         log_aside(logging.INFO, "worker stopped: worker=%s", self.worker_id)
-        if self._options.until_empty and reason is StopReason.ASKED and self._deaths:
-            return StopReason.JOBS_DIED
+        if self._options.until_empty and reason is ExitReason.ASKED and self._deaths:
+            return ExitReason.JOBS_DIED
         return reason
 
     def _prepare_process(self) -> bool:
         return prepare_process(lambda: self.is_stopping)
 
-    def _wait_for_reason(self) -> StopReason:
+    def _wait_for_reason(self) -> ExitReason:
         """Watch the worker's own threads until there is a reason to stop."""
         # A healthy thread waits for at most one server response at a time.
         statement = self._settings.statement_timeout * RESPONSE_FACTOR
@@ -228,7 +228,7 @@ class Worker:
         vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
         while True:
             if self._restart_by and not (_until(self._restart_by) and self._unfinished()):
-                self._stops.put(StopReason.STUCK)
+                self._stops.put(ExitReason.STUCK)
             with suppress(Empty):
                 reason = self._stops.get(timeout=CHECK_EVERY)
                 vital_loops.remove(own)
@@ -247,7 +247,7 @@ class Worker:
                         detector.thread.name,
                         stack_of_thread(detector.thread.ident),
                     )
-                    return StopReason.STUCK
+                    return ExitReason.STUCK
 
     def _plan_restart(self) -> None:
         """Stop claiming. The running jobs aren't told, so that they finish their work."""
@@ -299,7 +299,7 @@ class Worker:
     def _stop_as_isolated(self) -> None:
         """Stop because the database is unreachable, unless the worker serves other shards."""
         if len(self._feeds) == 1 and not self.is_stopping:
-            self._stops.put(StopReason.ISOLATED)
+            self._stops.put(ExitReason.ISOLATED)
 
     def _set_draining(self, feed: Feed, is_drained: bool) -> None:
         """Pause claiming while an operator has drained the worker on any shard."""
@@ -320,7 +320,7 @@ class Worker:
         for feed in self._feeds:
             feed.in_flight.wake_claimer()
 
-    def _drain(self, reason: StopReason) -> None:
+    def _drain(self, reason: ExitReason) -> None:
         deadline = monotonic() + self._settings.shutdown_timeout.total_seconds()
         # Claimers stop first, so that no job arrives after the others are requeued. The timeout
         # is needed because a claim hangs when the network drops every packet.
@@ -340,7 +340,7 @@ class Worker:
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
         self._pools.stop(left)
         end(left, is_running=True)
-        if reason is StopReason.ISOLATED:
+        if reason is ExitReason.ISOLATED:
             self._wait_for_database()
         deadline = monotonic() + _LAST_WRITE_TIMEOUT
         for feed in self._feeds:
@@ -361,7 +361,7 @@ class Worker:
             log_aside(logging.WARNING, message, len(unrecorded), _named(unrecorded))
         while _until(deadline) and set(unrecorded).intersection(in_flight.all()):
             with suppress(Empty):
-                if self._stops.get(timeout=CHECK_EVERY) is StopReason.ASKED:
+                if self._stops.get(timeout=CHECK_EVERY) is ExitReason.ASKED:
                     return
             # Only the exit stops a thread, whose job another worker may be running by now.
             if self._pools.is_busy:
@@ -371,7 +371,7 @@ class Worker:
         self._found_empty.clear()
         for pool in {attempt.pool for attempt in attempts}:
             calls = [attempt for attempt in attempts if attempt.pool == pool]
-            sizes = [len(one.job.payload) for call in calls for one in call.together]
+            sizes = [len(one.job.payload) for call in calls for one in call.chunk_members]
             self._capacity.loads[pool].note_payloads(sum(sizes) // len(calls))
         self._pools.submit(attempts)
 

@@ -19,7 +19,7 @@ from django_pgjobs.management.liveness import LivenessReporter, run_maintenance
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.process_changes import temporary_changes
 from django_pgjobs.worker.run.stopping.deadlines import Alarm
-from django_pgjobs.worker.worker import StopReason, Worker, WorkerOptions
+from django_pgjobs.worker.worker import ExitReason, Worker, WorkerOptions
 from tests.fix_workers import PATIENCE, wait_until
 
 #: Enough checks without progress for a loop to count as stalled.
@@ -109,7 +109,7 @@ def test_the_file_goes_stale_when_the_timer_hangs(tables, monkeypatch, tmp_path)
             reporter.give()
             assert reporter.file.exists()
             timer.add(0, Alarm(gate.wait))
-            assert reason.result(PATIENCE) is StopReason.STUCK
+            assert reason.result(PATIENCE) is ExitReason.STUCK
         finally:
             gate.set()
             worker.stop()

@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.worker.extensions import installed
 from django_pgjobs.worker.options import connections_needed
-from django_pgjobs.worker.worker import StopReason, Worker
+from django_pgjobs.worker.worker import ExitReason, Worker
 from tests.worker.options import worker_options
 from tests.worker.turns import registry_of
 
@@ -29,7 +29,7 @@ def test_an_extension_adapts_the_options_and_learns_of_each_stage(tables, regist
     worker, extension = Worker(worker_options(), registry), installed[registry]
     worker.stop()
 
-    assert worker.run() is StopReason.ASKED
+    assert worker.run() is ExitReason.ASKED
 
     stages = [name.removeprefix("worker_") for name, _, _ in extension.method_calls]
     assert stages == ["starting", "ready", "stopping", "stopped"]

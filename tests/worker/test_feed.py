@@ -57,7 +57,7 @@ class TestClaims:
 
         (call,) = new_worker(chunked_registry()).claim()
 
-        assert [attempt.job.is_capped for attempt in call.together] == [True] * 5
+        assert [attempt.job.is_capped for attempt in call.chunk_members] == [True] * 5
 
     def test_a_suspected_poison_pill_goes_to_a_child_process(self, new_worker):
         pending_job()

@@ -12,7 +12,7 @@ from django_pgjobs.definitions.process_hooks import hooks
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.process_hooks import prepare_process
-from django_pgjobs.worker.worker import StopReason, Worker
+from django_pgjobs.worker.worker import ExitReason, Worker
 from tests.acceptance.workers import add_hook
 from tests.app.jobs import Broken, noop
 from tests.worker.options import worker_options
@@ -93,6 +93,6 @@ def test_a_worker_fails_to_start_until_its_hooks_succeed(caplog, error):
         if errors:
             raise errors.pop()
 
-    assert Worker(worker_options(), registry_of()).run() is StopReason.FAILED
+    assert Worker(worker_options(), registry_of()).run() is ExitReason.FAILED
     assert "no model" in caplog.text
     assert prepare_process()

@@ -15,7 +15,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.watchdog import VitalThread
-from django_pgjobs.worker.worker import StopReason, Worker
+from django_pgjobs.worker.worker import ExitReason, Worker
 from tests import factories
 from tests.fix_workers import PATIENCE, wait_until
 from tests.worker.attempts import new_attempt
@@ -82,10 +82,10 @@ def kill_vital_thread():
 @pytest.mark.parametrize(
     ("handler", "expected"),
     [
-        (die, StopReason.JOBS_DIED),
-        (exhaust, StopReason.EXHAUSTED),
-        (aexhaust, StopReason.EXHAUSTED),
-        (kill_vital_thread, StopReason.FAILED),
+        (die, ExitReason.JOBS_DIED),
+        (exhaust, ExitReason.EXHAUSTED),
+        (aexhaust, ExitReason.EXHAUSTED),
+        (kill_vital_thread, ExitReason.FAILED),
     ],
 )
 def test_a_worker_that_runs_until_empty_reports_what_went_wrong(start, handler, expected):
@@ -102,7 +102,7 @@ def test_a_dead_job_does_not_change_the_exit_code_of_an_ordinary_worker(start):
 
     worker.stop()
 
-    assert reason.result(PATIENCE) is StopReason.ASKED
+    assert reason.result(PATIENCE) is ExitReason.ASKED
 
 
 def test_an_isolated_worker_stops_and_records_what_it_can(busy):
@@ -110,7 +110,7 @@ def test_an_isolated_worker_stops_and_records_what_it_can(busy):
     assert busy.worker.has_unfinished_handlers
     busy.released.set()
 
-    assert busy.reason.result(PATIENCE) is StopReason.ISOLATED
+    assert busy.reason.result(PATIENCE) is ExitReason.ISOLATED
     assert CompletedJob.objects.get().status == "completed"
 
 
@@ -138,7 +138,7 @@ def test_a_restart_requeues_prefetched_jobs_and_waits_for_the_running_ones(busy,
         assert wait_until(partial(getattr, prefetched, "outcome"), "it ends").delay == timedelta(0)
     busy.released.set()
 
-    assert busy.reason.result(PATIENCE) is StopReason.STUCK
+    assert busy.reason.result(PATIENCE) is ExitReason.STUCK
     assert CompletedJob.objects.get().result is False
 
 
@@ -153,7 +153,7 @@ def test_a_restart_does_not_wait_forever(busy, monkeypatch):
 def test_the_exit_codes_are_stable():
     codes = {"ASKED": 0, "ISOLATED": 1, "STUCK": 3, "FAILED": 4, "JOBS_DIED": 5, "EXHAUSTED": 6}
 
-    assert {reason.name: reason.value for reason in StopReason} == codes
+    assert {reason.name: reason.value for reason in ExitReason} == codes
 
 
 @pytest.mark.parametrize("hung", ["claimer", "heartbeat", "finisher"])
@@ -164,7 +164,7 @@ def test_a_hung_thread_stops_the_worker_and_fails_its_liveness_probe(monkeypatch
     for name in {"claimer", "heartbeat", "finisher"} - {hung}:
         getattr(worker._feeds[0], name)._note_waiting()
 
-    assert worker._wait_for_reason() is StopReason.STUCK
+    assert worker._wait_for_reason() is ExitReason.STUCK
 
     wait_until(lambda: f"thread=pgjobs-{hung}" in caplog.text, "the thread is named")
     assert len(probed) == 1

@@ -20,7 +20,7 @@ from ...worker.forks import isolate_forks
 from ...worker.monkey_patches import adapt_to_patches
 from ...worker.process_hooks import start_hooks
 from ...worker.startup_checks import StartupChecks
-from ...worker.worker import StopReason
+from ...worker.worker import ExitReason
 from .. import internals
 from ..broker.options import TransportOptions
 from ..loading import SCHEME
@@ -111,11 +111,11 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         running.callback(worker.stop)
 
     def _run(self) -> None:
-        reason = StopReason.FAILED
+        reason = ExitReason.FAILED
         try:
             reason = self._worker.run()
         finally:
-            if reason is not StopReason.ASKED:
+            if reason is not ExitReason.ASKED:
                 internals.terminate_worker(reason.value)
                 self._worker.pool.wake()
 

@@ -146,7 +146,7 @@ class CeleryWorker(Worker):
 
     def _is_told_to_stop(self) -> bool:
         # Celery waits for its tasks before it stops this worker.
-        if self._stop_reason is None:
+        if self._exit_reason is None:
             return internals.is_worker_stopping()
         return super()._is_told_to_stop()
 

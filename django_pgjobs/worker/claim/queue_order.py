@@ -88,6 +88,7 @@ class QueueOrder:
     def candidates(self, *, expects: bool = False) -> list[str]:
         """Return the active queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
+        # Taken and cleared together: another thread may be calling prefer().
         preferred, self._preferred = self._preferred, None
         while self.woken:
             self.note_refilled(self.woken.pop())

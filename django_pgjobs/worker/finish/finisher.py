@@ -40,7 +40,7 @@ from ...store.gates.admission import exhaust_limits
 from ...store.gates.dependencies import gates_of
 from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
-from ..attempts import Attempt, AttemptsInFlight
+from ..attempts import Attempt, AttemptsInFlight, Submission
 from ..outages import Suspicion, describe
 from ..run.outcomes.reporting import is_expected
 from ..service_thread import ServiceThread
@@ -53,8 +53,6 @@ from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: A finished attempt and its outcome.
-Ended = tuple[Attempt, AttemptOutcome]
 
 #: Maximum number of outcomes in one statement.
 BATCH: Final = 500
@@ -67,13 +65,10 @@ _REJECTED_RESULT: Final = encode_unkept("The database rejected the result. See t
 _REJECTED_ERROR: Final = "The database rejected the text of this error. See the worker's log."
 
 
-class _Command(Enum):
-    """What the finisher's queue carries besides outcomes."""
+class _Wake(Enum):
+    """Queued in place of an outcome, so that the finisher checks when output is due."""
 
-    #: Check again when output is due.
-    WAKE = auto()
-    #: Stop once the outcomes ahead of this are recorded.
-    STOP = auto()
+    FOR_OUTPUT = auto()
 
 
 class Finisher(ServiceThread):
@@ -122,11 +117,12 @@ class Finisher(ServiceThread):
         self._unblocker = unblocker
         self._suspicion = Suspicion(session, lambda on: complete_jobs(on, [], worker_id=worker_id))
         self.reports = ReportThread()
-        self._submitted: SimpleQueue[Ended | _Command] = SimpleQueue()
-        wake = partial(self._submitted.put, _Command.WAKE)
+        # None marks the end: see stop().
+        self._submitted: SimpleQueue[Submission | _Wake | None] = SimpleQueue()
+        wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
         self.output = OutputWriter(session, worker_id, wake=wake)
-        self._batches: deque[Sequence[Ended]] = deque()
-        self._locked: list[Ended] = []
+        self._batches: deque[Sequence[Submission]] = deque()
+        self._locked: list[Submission] = []
         self._retry_locked_at = 0.0
         self._stop_requested = False
         self._reserved: psycopg.Connection[Any] | None = None
@@ -151,7 +147,7 @@ class Finisher(ServiceThread):
         An outcome that is still unrecorded by then, for example because its row stays locked, is
         lost. That job runs again when its lease expires.
         """
-        self._submitted.put(_Command.STOP)
+        self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
         self.reports.stop(timeout=timeout)
@@ -231,17 +227,17 @@ class Finisher(ServiceThread):
             self._in_flight.remove(ended)
         self._unblocker.announce(self._session.connection, queues)
 
-    def _gather(self) -> list[Ended]:
+    def _gather(self) -> list[Submission]:
         """Wait for an outcome or until output is due, and return the queued outcomes."""
         self._note_waiting()
-        batch: list[Ended] = []
+        batch: list[Submission] = []
         timeout = self.output.due_in()
         if timeout is None and self._locked:
             timeout = RETRY_LOCKED_EVERY
         with suppress(Empty):
             item = self._submitted.get(timeout=timeout)
-            while item is not _Command.STOP:
-                if item is not _Command.WAKE:
+            while item is not None:
+                if item is not _Wake.FOR_OUTPUT:
                     batch.append(item)
                 if len(batch) >= BATCH:
                     return batch
@@ -249,7 +245,7 @@ class Finisher(ServiceThread):
             self._stop_requested = True
         return batch
 
-    def _set_locked_aside(self, batch: Sequence[Ended]) -> Sequence[Ended]:
+    def _set_locked_aside(self, batch: Sequence[Submission]) -> Sequence[Submission]:
         """Keep the outcomes of locked jobs for later, and return the rest."""
         locked = self._find_locked(batch)
         aside, free = _split_by_lock(batch, locked)
@@ -262,7 +258,7 @@ class Finisher(ServiceThread):
             logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))
         return free
 
-    def _take_unlocked(self) -> list[Ended]:
+    def _take_unlocked(self) -> list[Submission]:
         """Return the outcomes that were set aside and are no longer locked."""
         if not self._locked or monotonic() < self._retry_locked_at:
             return []
@@ -272,11 +268,11 @@ class Finisher(ServiceThread):
         self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
         return free
 
-    def _find_locked(self, batch: Sequence[Ended]) -> set[JobId]:
+    def _find_locked(self, batch: Sequence[Submission]) -> set[JobId]:
         ids = [attempt.job.id for attempt, _ in batch]
         return set(find_row_locked_jobs(self._session.connection, ids))
 
-    def _write(self, batch: Sequence[Ended]) -> None:
+    def _write(self, batch: Sequence[Submission]) -> None:
         """Write a batch of successes or of other endings, never both. See ``parts_of``."""
         _, first = batch[0]
         ended = self._end(batch) if isinstance(first, Ending) else self._complete(batch)
@@ -305,7 +301,7 @@ class Finisher(ServiceThread):
         self._tally.note(recorded)
         self._measurements.note_endings(noted)
 
-    def _complete(self, batch: Sequence[Ended]) -> list[EndedJob]:
+    def _complete(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
@@ -321,7 +317,7 @@ class Finisher(ServiceThread):
         connection = self._session.connection
         return recorded + complete_jobs(connection, successes, worker_id=self._worker_id)
 
-    def _end(self, batch: Sequence[Ended]) -> list[EndedJob]:
+    def _end(self, batch: Sequence[Submission]) -> list[EndedJob]:
         """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
         # First, because the end of an attempt frees its permits.
         if reports := _exhaustions(batch):
@@ -338,7 +334,9 @@ class Finisher(ServiceThread):
             backoff_cap=self._backoff_cap,
         )
 
-    def _reduce(self, batch: Sequence[Ended], error: psycopg.Error) -> list[Sequence[Ended]]:
+    def _reduce(
+        self, batch: Sequence[Submission], error: psycopg.Error
+    ) -> list[Sequence[Submission]]:
         """Return smaller batches to replace one that the server will never accept.
 
         One outcome that cannot be written must not hold back the others.
@@ -364,7 +362,9 @@ class Finisher(ServiceThread):
         return []
 
 
-def _split_by_lock(batch: Sequence[Ended], locked: set[JobId]) -> tuple[list[Ended], list[Ended]]:
+def _split_by_lock(
+    batch: Sequence[Submission], locked: set[JobId]
+) -> tuple[list[Submission], list[Submission]]:
     """Return the outcomes of the ``locked`` jobs, and the others."""
     held = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id in locked]
     free = [(attempt, outcome) for attempt, outcome in batch if attempt.job.id not in locked]
@@ -381,7 +381,7 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
     return replace(outcome, **texts)
 
 
-def _exhaustions(batch: Sequence[Ended]) -> list[Ending]:
+def _exhaustions(batch: Sequence[Submission]) -> list[Ending]:
     return [
         outcome for _, outcome in batch if isinstance(outcome, Ending) and outcome.exhausted_gate
     ]
@@ -396,15 +396,15 @@ def _measured_as(ending: Ending, stored: EndedJob) -> str:
     return stored.outcome
 
 
-def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:
+def parts_of(batch: Sequence[Submission]) -> list[Sequence[Submission]]:
     """Split ``batch``, in order, into parts that can each be written by one statement.
 
     A part never has two attempts of one job (possible after a lost lease), because statements
     return job IDs. It has either successes or other endings, so that what one statement recorded
     is counted before the next statement can fail.
     """
-    successes: list[Ended] = []
-    endings: list[Ended] = []
+    successes: list[Submission] = []
+    endings: list[Submission] = []
     parts = [successes, endings]
     seen: set[int] = set()
     for attempt, outcome in batch:

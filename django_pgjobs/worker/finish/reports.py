@@ -95,7 +95,7 @@ class ReportThread(VitalThread):
             self._small.add(attempt)
             return
         with self._lock:
-            call = self._calls.setdefault(attempt.together[0], _Call())
+            call = self._calls.setdefault(attempt.chunk_members[0], _Call())
             added = min(size + _SMALL, _LARGE - call.size)
             call.attempts.add(attempt)
             call.size += added
@@ -161,13 +161,13 @@ class ReportThread(VitalThread):
         return self._size() < _MAX_BYTES or monotonic() >= self._stalls_at
 
     def _is_in_call(self, attempt: Attempt) -> bool:
-        call = self._calls.get(attempt.together[0])
+        call = self._calls.get(attempt.chunk_members[0])
         return call is not None and attempt in call.attempts
 
     def _leave_call(self, attempt: Attempt) -> bool:
         """Return whether the attempt was the last of its call, whose memory is then free."""
         with self._lock:
-            first = attempt.together[0]
+            first = attempt.chunk_members[0]
             call = self._calls[first]
             call.attempts.remove(attempt)
             if not call.attempts:

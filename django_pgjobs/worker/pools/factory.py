@@ -174,18 +174,18 @@ class ForceStops:
 
         A chunk has one handler for all of its jobs, so the others are requeued.
         """
-        job, first, pool = attempt.job, attempt.together[0], self.pools[attempt.pool]
+        job, first, pool = attempt.job, attempt.chunk_members[0], self.pools[attempt.pool]
         error = JobInterrupted("The worker has stopped the handler by force.")
         # A second exception would hit the thread while it cleans up after the first.
-        if not end(attempt.together, error=error, is_running=True):
+        if not end(attempt.chunk_members, error=error, is_running=True):
             return
-        first.running._is_cut_short = True
+        first.handler_context._is_cut_short = True
         stack = ""
-        with leftovers_ended(first.running):
+        with leftovers_ended(first.handler_context):
             stack = pool.inspect(first).stack
             pool.force_stop(first)
         self.after_stop(first)
-        cancel_calls(first.running)
+        cancel_calls(first.handler_context)
         if attempt.is_lost:
             message = "job force stopped: id=%s name=%s pool=%s. Its stack:\n%s"
             log(logging.WARNING, message, job.id, job.job_name, attempt.pool, stack)

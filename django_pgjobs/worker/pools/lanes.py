@@ -188,7 +188,7 @@ def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
     """Keep the end of one attempt from breaking the connections under another one's call."""
     for connection in connections:
         connection.pgjobs_origin = None
-    if is_fenced(attempt.running):
+    if is_fenced(attempt.handler_context):
         close_connections()
 
 

@@ -202,7 +202,7 @@ class LoopPool:
             log_aside(logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker")
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
-                end(attempt.together, is_running=True)
+                end(attempt.chunk_members, is_running=True)
                 self._free_slot(attempt)
 
     def _is_over(self, attempt: Attempt) -> bool:
@@ -296,7 +296,7 @@ class LoopPool:
             attempt.lifecycle.abort(attempt.context)
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
-            attempt.running._is_cut_short = True
+            attempt.handler_context._is_cut_short = True
             # Defer the cancellation, because a task that is cancelled before its first step never
             # runs ``work``. A new task's first step is already scheduled ahead of this callback.
             self._loop.call_soon(task.cancel)

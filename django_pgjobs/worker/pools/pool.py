@@ -121,12 +121,20 @@ class PoolGroup:
 
     def begin_drain(self) -> list[Attempt]:
         """Start a graceful shutdown, and return the attempts that haven't started."""
-        return [one for pool in self for first in pool.begin_drain() for one in first.together]
+        return [
+            member
+            for pool in self
+            for first in pool.begin_drain()
+            for member in first.chunk_members
+        ]
 
     def remove_stalled(self, after: float) -> list[Attempt]:
         """Remove and return the attempts that are waiting behind slow handlers."""
         return [
-            one for pool in self for first in pool.remove_stalled(after) for one in first.together
+            member
+            for pool in self
+            for first in pool.remove_stalled(after)
+            for member in first.chunk_members
         ]
 
     def interrupt(self, attempt: Attempt) -> None:
@@ -139,7 +147,7 @@ class PoolGroup:
             # Cancelling a query needs the network, and the caller has leases to renew.
             run_aside(self._force_stop, attempt)
         elif all(one.context._stop_reason for one in attempt.chunk):
-            self._pools[attempt.pool].interrupt(attempt.together[0])
+            self._pools[attempt.pool].interrupt(attempt.chunk_members[0])
             if attempt.is_lost and attempt.pool not in CHILD_POOLS:
                 self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
 
@@ -159,12 +167,12 @@ class PoolGroup:
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return the stack and log of an attempt's handler."""
-        return self._pools[attempt.pool].inspect(attempt.together[0])
+        return self._pools[attempt.pool].inspect(attempt.chunk_members[0])
 
     def stop(self, attempts: Sequence[Attempt] = ()) -> None:
         """Stop all pools, the handlers of ``attempts`` that outlast them, and the timer thread."""
         for attempt in attempts:
-            share_nothing(attempt.running)
+            share_nothing(attempt.handler_context)
         for pool in self:
             pool.stop()
         for attempt in attempts:

@@ -68,15 +68,18 @@ class StuckHandlers:
             f"The handler {reason} and was abandoned. The traceback shows where it was. It is "
             "halted there, but a call that is blocked in C code may still be running."
         )
-        if has_timed_out(attempt.running):
+        if has_timed_out(attempt.handler_context):
             explain_timeout(error, attempt.definition)
-        attempt.running._is_cut_short = True
-        with leftovers_ended(attempt.running):
+        attempt.handler_context._is_cut_short = True
+        with leftovers_ended(attempt.handler_context):
             end(
-                attempt.together, lambda one: stopped_at(one, error, stack), error, is_running=True
+                attempt.chunk_members,
+                lambda one: stopped_at(one, error, stack),
+                error,
+                is_running=True,
             )
-            fence(attempt.running, with_tasks=False)
-            halt(attempt.running)
+            fence(attempt.handler_context, with_tasks=False)
+            halt(attempt.handler_context)
         run_aside(self._check, pool)
         # Last, because the handler may hold one of logging's locks.
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
@@ -85,7 +88,7 @@ class StuckHandlers:
     def halt_stopped(self, attempt: Attempt) -> None:
         """Halt a handler that was force stopped a grace period ago. May block briefly."""
         if (pool := self.pools.get(attempt.pool)) is not None:
-            halt(attempt.running)
+            halt(attempt.handler_context)
             self._check(pool)
 
     def _check(self, pool: Unkillable) -> None:

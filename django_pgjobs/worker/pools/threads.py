@@ -120,7 +120,7 @@ class ThreadPool:
         """Abandon the attempt's thread, and interrupt its handler as a timeout would."""
         self.abandon(attempt)
         ident = self._thread_of(attempt)
-        if ident is None or cancel_noted_task(attempt.running):
+        if ident is None or cancel_noted_task(attempt.handler_context):
             return
         # A handler must not take a shutdown for a failure, and report it as one.
         kind = SystemExit if attempt.context.is_stopping and not attempt.is_lost else JobTimeout

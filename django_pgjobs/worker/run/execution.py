@@ -133,10 +133,10 @@ class _Driver:
         """Give the result or the error of the call to each attempt without an outcome."""
         first = chunk[0]
         first.end_leftovers = end_leftovers
-        if error is not None and has_timed_out(first.running):
+        if error is not None and has_timed_out(first.handler_context):
             explain_timeout(error, first.definition)
         if isinstance(first.context, ChunkedJob):
-            log = captured_log(first.running)
+            log = captured_log(first.handler_context)
             for attempt in chunk:
                 set_captured_log(attempt.context, log)
                 decide_own(attempt)
@@ -166,7 +166,7 @@ class Execution(_Driver):
 
     def run(self, first: Attempt) -> None:
         """Run an attempt, with the rest of its chunk, and submit the outcomes. Never raises."""
-        chunk = first.together
+        chunk = first.chunk_members
         if (definition := self._take(chunk)) is None:
             return
         timeout = _prepare_timeout(definition, chunk)
@@ -240,7 +240,7 @@ class Execution(_Driver):
         first = chunk[0]
         if first.is_cut_short:
             release_logging_locks()
-            end_leftovers(first.running)
+            end_leftovers(first.handler_context)
             # Let signal receivers run queries, which are refused while they count as the job's.
             set_running_job(None)
             clean_connections()
@@ -267,7 +267,7 @@ class AsyncExecution(_Driver):
 
     async def run(self, first: Attempt) -> None:
         """Like ``Execution.run``. The pool cancels the task to stop its handler."""
-        chunk = first.together
+        chunk = first.chunk_members
         if (definition := self._take(chunk)) is None:
             return
         _prepare_timeout(definition, chunk)
@@ -291,7 +291,7 @@ class AsyncExecution(_Driver):
         if any(FILE_MARK in attempt.job.payload for attempt in chunk):
             # Reading from a file storage would block the loop.
             ready = await asyncio.to_thread(_decode_all, definition, chunk)
-            set_running_job(chunk[0].running)
+            set_running_job(chunk[0].handler_context)
         elif may_validate_arguments(definition, chunk):
             decode_all = partial(_decode_all, definition, chunk)
             ready = await call_in_thread(decode_all, self.validator_threads)
@@ -318,7 +318,7 @@ class AsyncExecution(_Driver):
 
     async def _end(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
         if chunk[0].is_cut_short:
-            await aend_leftovers(chunk[0].running)
+            await aend_leftovers(chunk[0].handler_context)
             set_running_job(None)
         if may_validate_result(chunk[0], result):
             decide_all = partial(self._decide, chunk, result, error)
@@ -327,7 +327,7 @@ class AsyncExecution(_Driver):
             self._decide(chunk, result, error)
         await asend_signals(chunk)
         if chunk[0].is_cut_short:
-            await end_calls(chunk[0].running)
+            await end_calls(chunk[0].handler_context)
 
 
 def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
@@ -364,7 +364,7 @@ def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
             job.chunk = jobs
             jobs.append(job)
             ready.append(attempt)
-    set_running_job(chunk[0].running)
+    set_running_job(chunk[0].handler_context)
     return ready
 
 

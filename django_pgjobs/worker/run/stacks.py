@@ -103,7 +103,7 @@ class Snapshot:
 def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
     """Return the snapshot of a handler in this process, given the stack of its thread or task."""
     # A chunk's handler runs as the first of its jobs that could be decoded.
-    contexts = [one.context for one in attempt.together]
+    contexts = [one.context for one in attempt.chunk_members]
     stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
     log = next(filter(None, map(captured_log, contexts)), None)
     return Snapshot(storable(stack, MAX_TRACEBACK), log.text(has_failed=True) if log else None)

@@ -70,7 +70,7 @@ def calls_of(registry, jobs):
     """Return the positions of the jobs in each handler call, given the fields of each job."""
     attempts = [new_attempt(n, job_name="tests.noop", **fields) for n, fields in enumerate(jobs)]
     Chunks(registry, WORKER, LEASE).form(attempts)
-    return [[one.job.id for one in first.together] for first in attempts if first.takes_slot]
+    return [[one.job.id for one in first.chunk_members] for first in attempts if first.takes_slot]
 
 
 def test_a_large_claim_is_split_into_chunks(registry):

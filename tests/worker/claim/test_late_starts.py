@@ -32,7 +32,7 @@ def run_last(worker):
         worker.clock.now += after.total_seconds()
         registry = worker.feed.admission.declared.registry
         execution = Execution(registry=registry, watch=DeadlineWatch(), grace=HOUR)
-        execution.run(worker.feed.in_flight.all()[-1].together[0])
+        execution.run(worker.feed.in_flight.all()[-1].chunk_members[0])
         worker.feed.finisher.take_step()
 
     return run_last

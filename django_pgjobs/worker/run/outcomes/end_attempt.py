@@ -129,7 +129,9 @@ def success(attempt: Attempt, result: Any) -> Success:
 def _has_done_all(attempt: Attempt) -> bool:
     """Return whether a handler that returned had no reason to stop early, and can't be undone."""
     is_atomic = attempt.definition is not None and attempt.definition.atomic
-    return not (is_atomic or has_seen_stop(attempt.context) or attempt.running._is_cut_short)
+    return not (
+        is_atomic or has_seen_stop(attempt.context) or attempt.handler_context._is_cut_short
+    )
 
 
 def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:

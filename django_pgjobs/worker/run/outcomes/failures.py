@@ -204,7 +204,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         ),
     )
     # Another framework has already acted on its task's error.
-    if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.running, error):
+    if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.handler_context, error):
         return uncounted_after_shutdown(attempt, failure)
     if definition.breaker:
         failure = _under_breaker(attempt, definition, failure)

@@ -49,13 +49,15 @@ def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContext
 def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
     encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
     # The payload may be encrypted although this code no longer asks for that.
-    is_private = bool(encrypts) or any(has_encrypted(one.job.payload) for one in attempt.together)
-    contexts = [one.context for one in attempt.together]
+    is_private = bool(encrypts) or any(
+        has_encrypted(one.job.payload) for one in attempt.chunk_members
+    )
+    contexts = [one.context for one in attempt.chunk_members]
     stack = ExitStack()
     with errors_logged(_SENTRY_FAILED):
         if reporter := find_reporter():
             stack.enter_context(reporter.attempt(contexts, is_private=is_private))
-    for one in attempt.together:
+    for one in attempt.chunk_members:
         one.scope = copy_context()
     try:
         yield
@@ -168,7 +170,7 @@ def cancel_lost(attempt: Attempt, reason: StopReason) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
-        run_aside(end_leftovers, attempt.running)
+        run_aside(end_leftovers, attempt.handler_context)
     if attempt.is_lost:
         return
     tell_to_stop(attempt.context, reason)

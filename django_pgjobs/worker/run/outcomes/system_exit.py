@@ -51,7 +51,7 @@ def is_success(chunk: Sequence[Attempt], error: SystemExit) -> bool:
     # The worker stops handlers with SystemExit too, and Celery stores no result after an exit.
     if (
         not (is_zero and has_exact_outcomes())
-        or first.running._is_cut_short
+        or first.handler_context._is_cut_short
         or first.lifecycle.is_external
         or first.job.job_name.startswith(_OWN_JOBS)
     ):

@@ -84,4 +84,4 @@ def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
     # A timeout that interrupts a query breaks the connection.
     is_timeout = any(isinstance(one, JobTimeout) for one in chain_of(error))
-    return is_own and not (is_timeout or attempt.running._is_cut_short)
+    return is_own and not (is_timeout or attempt.handler_context._is_cut_short)

@@ -288,12 +288,12 @@ class SlotTimer:
         self._deadline = Deadline(
             watch,
             None,
-            is_wanted=lambda: not self._attempt.running._is_cut_short,
-            around=lambda thread_id: waits_ended(self._attempt.running),
+            is_wanted=lambda: not self._attempt.handler_context._is_cut_short,
+            around=lambda thread_id: waits_ended(self._attempt.handler_context),
             afterwards=(
                 # These free a handler that only waits for a program or an executor.
-                (grace / 2, lambda: run_aside(kill_programs, self._attempt.running)),
-                (grace / 2, lambda: run_aside(cancel_late_calls, self._attempt.running)),
+                (grace / 2, lambda: run_aside(kill_programs, self._attempt.handler_context)),
+                (grace / 2, lambda: run_aside(cancel_late_calls, self._attempt.handler_context)),
                 (grace, lambda: run_aside(on_overdue, self._attempt)),
             ),
         )
