@@ -381,6 +381,7 @@ WHERE jobs_active.id = %(job_id)s::bigint
 -- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
 -- because the job `is_full`; no row if the job is not here.
 -- Locks   the new row and that lock, until commit. Waits for an open transaction that has sent the same message.
+--         In the two cases above, it first waits for a shared lock on the job's row.
 -- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
     SELECT jobs_active.id,
