@@ -139,7 +139,7 @@ def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
         id=job.pk,
         fence_token=job.fence_token,
         outcome=Outcome.CANCELLED,
-        # See find_force_stopped.sql.
+        # See find_force_stopped in store/finish.sql.
         error_class=f"{LeaseLost.__module__}.{LeaseLost.__qualname__}",
         error_message=text,
         traceback=inspection.stack if inspection else None,

@@ -16,7 +16,7 @@ from ...states import FREE_SHUTDOWNS
 if TYPE_CHECKING:
     from .context import JobContext
 
-#: The cause that reap_leases.sql counts too. Progress restarts its count, despite its limit.
+#: The cause that ``reap_leases`` counts too. Progress restarts its count, despite its limit.
 SHUTDOWN: Final = "shutdown"
 
 #: The cause when an argument can't be rebuilt from its annotation.

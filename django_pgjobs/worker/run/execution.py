@@ -8,8 +8,8 @@
     SUBMITTED   the finisher records it, and the database decides     finish/finisher.py
                 the job's status, which is then reported              reporting.py
 
-A pool or a watchdog can end the attempt in any phase, with ``ends.end``. A single job runs as a
-chunk of one. A job with ``atomic=True`` records its own success: see atomic.py.
+A pool or a watchdog can end the attempt in any phase, with ``end_attempt.end``. A single job runs
+as a chunk of one. A job with ``atomic=True`` records its own success: see atomic.py.
 """
 
 from __future__ import annotations
