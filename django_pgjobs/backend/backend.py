@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, cast
 
 from django.apps import apps
@@ -19,13 +19,13 @@ from ..adapters.compat import (
     TaskResultDoesNotExist,
     TaskResultStatus,
 )
-from ..conf import get_connection, get_settings
+from ..conf import get_connection
 from ..definitions.definition import JobDefinition, queue_problems
 from ..definitions.registry import registry
 from ..exceptions import DeclarationError
-from ..producer.enqueueing import insert_one, new_job
+from ..producer.enqueueing import new_job
+from ..producer.fast_path import fast_enqueue
 from ..producer.guards.mistakes import sync_only
-from ..producer.guards.quotas import check_quotas
 from ..producer.options import EnqueueOptions, as_stored
 from ..producer.routing import on_common_shard
 from ..store.enqueue import InsertedJob, NewJob
@@ -93,13 +93,11 @@ class PgJobsBackend(BaseTaskBackend):
         self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
     ) -> TaskResult[..., Any]:
         connection = get_connection()
-        # Check first: the block has no savepoint, so an error in it would break the transaction.
-        if get_settings().quotas:
-            check_quotas([job])
         # Commit together with what the receivers write, so no worker starts before they have run.
-        with transaction.atomic(using=connection.alias, savepoint=False):
+        block = partial(transaction.atomic, using=connection.alias, savepoint=False)
+        with fast_enqueue(job, block=block) as written:
             # The job has no idempotency or unique key, so it is always inserted.
-            inserted = cast(InsertedJob, insert_one(job))
+            inserted = cast(InsertedJob, written)
             result = new_result(
                 task,
                 inserted.id,

@@ -22,7 +22,7 @@ from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.uids import microseconds_of
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
-from ..producer.enqueueing import insert_one
+from ..producer.fast_path import insert_one
 from ..producer.routing import on_common_shard
 from ..shards import on_shard
 from ..states import JobStatus

@@ -1,4 +1,4 @@
-"""Declare and enqueue jobs in the caller's transaction. Start at ``jobs`` and ``enqueueing``.
+"""Declare and enqueue jobs in the caller's transaction. Start at ``jobs`` and ``pipeline``.
 
 This is what a web process uses, so it never imports ``worker``.
 """

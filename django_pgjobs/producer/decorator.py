@@ -335,7 +335,8 @@ def declare_schedule(
         max_payload_bytes=_ANY_SIZE,
     )
     registry.add_schedule(schedule)
-    if isinstance(start := options.get("start_at"), datetime) and start.microsecond:
+    start = options.get("start_at")
+    if isinstance(start, datetime) and start.microsecond:
         logger.warning(
             "The start_at of schedule %r seems to come from now(). Each migrate then restarts "
             "its interval, so it may never fire. Use a fixed time.",

@@ -1,15 +1,14 @@
-"""Enqueue one job or many in the caller's transaction."""
+"""Build a job's row, route it to its shard, and pass it to ``fast_path`` or ``pipeline``."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from datetime import timedelta
-from time import monotonic
+from functools import partial
 from typing import Any, Final
 
 from django.db import connections, transaction
-from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_of
@@ -19,39 +18,27 @@ from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..schema.job_columns import DECLARED, fields_of
+from ..shards import on_shard
 from ..store.enqueue import (
-    InsertedJob,
     NewJob,
-    enqueue_job,
-    enqueue_job_and_wake,
-    enqueue_plain_job,
     find_unfinished,
     key_gate,
 )
-from ..store.execute import JobId
-from ..store.gates.admission import assign_positions
-from .gates.links import check_members
-from .guards.mistakes import hint_if_no_worker, warn_if_absorbed
-from .guards.privileges import has_insert_functions
-from .guards.quotas import check_quotas
+from .enqueue_requests import EnqueueRequest
+from .fast_path import copy_and_wake, fast_enqueue, fits_fast_path, needs_only_copy
 from .guards.secrets import safeguard, safeguard_meta
-from .guards.unapplied import given_options, warn_if_dropped
+from .guards.unapplied import given_options
 from .handles.enqueued import EnqueuedJob
-from .inserting import insert_jobs
-from .keys.key_order import in_key_order
-from .keys.next_runs import note_origin, resolve_own_keys
-from .keys.unique import enqueue_unique, is_correction, make_unique
+from .keys.next_runs import note_origin
+from .keys.unique import make_unique
 from .meta import encode_meta, meta_with_order, repeats_running_job
 from .options import EnqueueOptions, aware
-from .routing import on_common_shard, write_by_shard
+from .pipeline import report_results, run_pipeline
+from .routing import on_common_shard, split_by_shard
 from .tenants import default_tenant
-from .waking import note_woken, should_wake_for, wake_for
-from .web_requests import note_enqueue
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 _DECLARED: Final = fields_of(DECLARED)
-
-_Scope = Callable[[], AbstractContextManager[None]]
 
 
 def new_job(
@@ -115,7 +102,7 @@ def new_job(
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offloaded(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
-    # Of the stored payload, so that meta reveals nothing about an encrypted argument.
+    # Read the key order after encryption, so that meta reveals nothing about encrypted arguments.
     if (order := order_of(job.payload, has_kwargs=has_kwargs)) is not None:
         job.meta = meta_with_order(job.meta, order)
     return job
@@ -136,186 +123,67 @@ def _offloaded(payload: str, definition: JobDefinition) -> str:
         raise PayloadNotStored(f"{definition.name} was not enqueued. {error}") from error
 
 
-def enqueue_one(job: NewJob) -> EnqueuedJob:
+def enqueue_one(job: NewJob, *, checks_former_names: bool = True) -> EnqueuedJob:
     """Insert one job in the caller's transaction.
 
     A key that is taken never aborts that transaction. The call waits for the transaction that
-    holds the key, and returns the existing job.
+    holds the key, and returns the existing job. Without ``checks_former_names``, a renamed job
+    may take the fast path, which looks for its key only under its current name.
 
     Raises:
         EnqueueError: the job that holds the key was never found.
         django.db.OperationalError: a serialization failure. At REPEATABLE READ a key may be
             taken by a job that the transaction cannot see.
     """
-    if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
-        # These need several statements in one transaction.
+    if not fits_fast_path(job, checks_former_names=checks_former_names):
         return enqueue_all([job])[0]
-    if not get_settings().shards:
-        return _insert_or_find(job)
-    with on_common_shard([job]):
-        return _insert_or_find(job)
+    with on_common_shard([job]) if get_settings().shards else nullcontext():
+        with fast_enqueue(job, block=partial(_savepoint_if_grouped, job)) as inserted:
+            if inserted is not None:
+                return EnqueuedJob(inserted.id, job.job_name, created=True)
+            request = EnqueueRequest(job)
+            _find_holder(request)
+        if request.result is None:
+            # The holder finished between the two statements, or the key is shared.
+            run_pipeline([request], is_counted=True)
+        return request.handle
 
 
-def _insert_or_find(job: NewJob) -> EnqueuedJob:
-    if get_settings().quotas:
-        check_quotas([job])
-    with _savepoint_if_grouped(job):
-        if (inserted := insert_one(job)) is not None:
-            return EnqueuedJob(inserted.id, job.job_name, created=True)
-        connection = connections[get_settings().database]
-        if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
-            warn_if_absorbed([(job, holders[0].id)])
-            found = EnqueuedJob(holders[0].id, job.job_name, created=False)
-            warn_if_dropped(connection, [(job, found)])
-            note_enqueue([found.id])
-            return found
-    # The holder finished between the two statements, or the key is shared.
-    return _enqueue_traced([job])[0]
-
-
-def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
-    """Keep the caller's transaction usable after a grouped enqueue fails, as after a bulk one."""
-    if job.group_key and is_in_transaction(connections[alias := get_settings().database]):
-        return transaction.atomic(using=alias)
-    return nullcontext()
-
-
-def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
-    """Insert one job and notify a worker, in one statement. Return None if its key is taken.
-
-    The queries run inside ``scope``, and the project's span processors outside it.
-    """
-    hint_if_no_worker()
-    if get_settings().tracing is None:
-        with scope():
-            inserted = _insert_one(job)
-    else:
-        inserted = _insert_traced(job, scope)
-    if inserted is not None:
-        note_enqueue([inserted.id])
-    return inserted
-
-
-def _insert_traced(job: NewJob, scope: _Scope) -> InsertedJob | None:
-    with _sending([job]) as (span, (traced,)), scope():
-        inserted = _insert_one(traced)
-        if inserted is not None:
-            span.set_attribute("messaging.message.id", str(inserted.id))
-        return inserted
-
-
-def _insert_one(job: NewJob) -> InsertedJob | None:
-    connection = connections[get_settings().database]
-    if not has_insert_functions(connection):
-        return _insert_without_functions(connection, job)
-    asked_at, count = monotonic(), int(should_wake_for(connection, job))
-    if job.is_plain and not count:
-        return enqueue_plain_job(connection, job)
-    inserted, notified = enqueue_job_and_wake(connection, job, count=count)
-    if notified is not None:
-        note_woken(connection, job.queue, notified=notified, asked_at=asked_at)
-    return inserted
-
-
-def _insert_without_functions(connection: BaseDatabaseWrapper, job: NewJob) -> InsertedJob | None:
-    """Use separate statements, as in a project's data migration that runs before ours."""
-    with transaction.atomic(using=connection.alias):
-        if inserted := enqueue_job(connection, job):
-            assign_positions(connection, [inserted.id])
-            wake_for(connection, [job])
-        return inserted
-
-
-def enqueue_all(jobs: Iterable[NewJob]) -> list[EnqueuedJob]:
+def enqueue_all(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     """Insert many jobs, or none of them after an error.
 
     Raises:
         EnqueueError, django.db.OperationalError: as for :func:`enqueue_one`, or a job outside a
             batch holds the key of a new member.
     """
-    return write_by_shard(list(jobs), _enqueue_members)
+    if needs_only_copy(jobs):
+        return copy_and_wake(jobs)
+    requests = [EnqueueRequest(job) for job in jobs]
+    if get_settings().shards:
+        # No shard commits until the jobs of all shards are inserted.
+        with ExitStack() as transactions:
+            for alias, on_this_shard in split_by_shard(requests).items():
+                transactions.enter_context(transaction.atomic(using=alias))
+                with on_shard(alias):
+                    run_pipeline(on_this_shard)
+    else:
+        run_pipeline(requests)
+    return [request.handle for request in requests]
 
 
-def _enqueue_members(prepared: list[NewJob]) -> list[EnqueuedJob]:
-    if all(job.batch_id is None for job in prepared):
-        return enqueue_or_find(prepared)
-    alias = get_settings().database
-    with transaction.atomic(using=alias):
-        enqueued = enqueue_or_find(prepared)
-        found = zip(enqueued, prepared, strict=True)
-        check_members(connections[alias], [(one.id, job) for one, job in found if not one.created])
-        return enqueued
+def _savepoint_if_grouped(job: NewJob) -> AbstractContextManager[None]:
+    """Keep the caller's transaction usable after a grouped enqueue fails, as after a bulk one."""
+    if job.group_key:
+        alias = get_settings().database
+        if is_in_transaction(connections[alias]):
+            return transaction.atomic(using=alias)
+    return nullcontext()
 
 
-def enqueue_or_find(
-    prepared: list[NewJob], reservations: Sequence[NewJob] = ()
-) -> list[EnqueuedJob]:
-    """Like ``enqueue_all``, but return a key's holder even if it is in another batch.
-
-    The handles of ``reservations`` follow those of the jobs.
-    """
-    hint_if_no_worker()
+def _find_holder(request: EnqueueRequest) -> None:
+    """Resolve a request with the job that has its key in the unique index, if it still does."""
+    job = request.job
     connection = connections[get_settings().database]
-    to_write, absorbed = resolve_own_keys(connection, prepared)
-    handles = _enqueue_within_quotas(connection, to_write, reservations)
-    for index, handle in absorbed.items():
-        handles.insert(index, handle)
-    return handles
-
-
-def _enqueue_within_quotas(
-    connection: BaseDatabaseWrapper, prepared: list[NewJob], reservations: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    if not prepared:
-        return enqueue_unique(connection, reservations)
-    if get_settings().quotas and not any(map(is_correction, prepared)):
-        check_quotas(prepared)
-    return _enqueue_traced(prepared, reservations)
-
-
-def _enqueue_traced(
-    prepared: list[NewJob], reservations: Sequence[NewJob] = ()
-) -> list[EnqueuedJob]:
-    if get_settings().tracing is None:
-        return _enqueue_all(prepared, reservations)
-    with _sending(prepared) as (span, traced):
-        enqueued = _enqueue_all(traced, reservations)
-        if len(prepared) == 1:
-            span.set_attribute("messaging.message.id", str(enqueued[0].id))
-        return enqueued
-
-
-def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[NewJob]]]:
-    # OpenTelemetry is an optional dependency.
-    from ..definitions.attempts.tracing import sending  # noqa: PLC0415
-
-    return sending(jobs)
-
-
-def _enqueue_all(prepared: list[NewJob], reservations: Sequence[NewJob]) -> list[EnqueuedJob]:
-    alias = get_settings().database
-    # A new batch has its own block, which any error rolls back.
-    with transaction.atomic(using=alias, savepoint=prepared[0].new_batch_id is None):
-        if reservations or any(job.key_policy or job.shared_key for job in prepared):
-            handles = enqueue_unique(connections[alias], [*prepared, *reservations])
-        else:
-            handles = in_key_order(connections[alias], prepared, insert_jobs)
-        enqueued = handles[: len(prepared)]
-        if get_settings().quotas and any(map(is_correction, prepared)):
-            # Checked afterward, because a full queue must not reject a replace that adds no job.
-            pairs = zip(prepared, enqueued, strict=True)
-            check_quotas([job for job, one in pairs if one.created or not is_correction(job)])
-        # Last, because jobs with keys aren't always inserted in the caller's order.
-        if any(job.group_key or job.is_debounced for job in prepared):
-            assign_positions(connections[alias], _in_group_order(prepared, enqueued))
-        warn_if_absorbed(zip(prepared, (one.id for one in enqueued), strict=True))
-        warn_if_dropped(connections[alias], zip(prepared, enqueued, strict=True))
-        note_enqueue((handle.id for handle in handles), (job.batch_id for job in prepared))
-        return handles
-
-
-def _in_group_order(jobs: Sequence[NewJob], enqueued: Sequence[EnqueuedJob]) -> list[JobId]:
-    """Return the jobs that go to the end of their groups: new ones and debounced ones."""
-    pairs = zip(jobs, enqueued, strict=True)
-    ids = [one.id for job, one in pairs if one.created or job.is_debounced]
-    return list(reversed(dict.fromkeys(reversed(ids))))
+    if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
+        request.result = EnqueuedJob(holders[0].id, job.job_name, created=False)
+        report_results(connection, [request])

@@ -16,9 +16,10 @@ from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_u
 from ..store.failures import noting_failure
 from ..store.keys import find_expired, find_sharers, release_keys, share_keys
 from ..store.replacement import wait_for_duplicates
+from .enqueue_requests import EnqueueRequest, at_position, jobs_of, reopen, unresolved
 from .gates.links import link_jobs
-from .handles.enqueued import EnqueuedJob, handle_of
-from .keys.former_names import find_renamed, former_gates
+from .handles.enqueued import EnqueuedJob
+from .keys.former_names import former_gates, resolve_renamed
 from .keys.key_order import ContendedKeyError
 from .keys.next_runs import is_next_run
 from .keys.succession import disown_cancelled
@@ -35,117 +36,181 @@ def sharing(job: NewJob) -> NewJob:
     return replace(job, idempotency_key=None, shared_key=job.idempotency_key)
 
 
-def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Insert the jobs whose keys are free and return the holders of the rest. Ignores policies.
+def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
+    """Insert the package's own keyless jobs, without routing, quotas or the other stages."""
+    insert_or_find(connection, [EnqueueRequest(job) for job in jobs])
+
+
+def insert_or_find(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Insert the jobs whose keys are free, and give the rest their holders. Ignores policies.
 
     Raises:
         ContendedKeyError: the holder of a key has finished meanwhile.
     """
-    if not jobs:
-        return []
-    jobs, enqueued = _add_next_run(connection, jobs, _find_live_or_insert(connection, jobs))
-    rely_on_existing(connection, enqueued, jobs)
-    pairs = zip(enqueued, jobs, strict=True)
-    linked = [
-        (one.id, job) for one, job in pairs if one.created and (job.is_linked or job.shared_key)
-    ]
-    if linked:
-        link_jobs(connection, linked)
-    if shared := {job_id: job for job_id, job in linked if job.shared_key}:
-        share_keys(connection, shared, list(map(former_gates, shared.values())))
-    wake_for(connection, [job for job in jobs if not job.dependencies])
-    return enqueued
+    if not requests:
+        return
+    left = requests
+    while left:
+        keyed = [request for request in left if request.job.idempotency_key]
+        without_policy = [request for request in keyed if not request.job.key_policy]
+        with_sharers = _find_outside_index(connection, without_policy)
+        _insert_rows(connection, unresolved(left))
+        _warn_if_both_may_run(without_policy, with_sharers)
+        left = _reopen_if_cancelled(connection, keyed, may_wait=len(left) == 1)
+    written = _add_next_run(connection, requests)
+    rely_on_existing(connection, [request for request in written if request.job.idempotency_key])
+    _link(connection, written)
+    wake_for(connection, [request.job for request in written if not request.job.dependencies])
 
 
-def rely_on_existing(
-    connection: BaseDatabaseWrapper, enqueued: Sequence[EnqueuedJob], jobs: Sequence[NewJob]
-) -> None:
+def rely_on_existing(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Keep the jobs that stand in for new ones from being cancelled with their workflows."""
-    pairs = zip(enqueued, jobs, strict=True)
-    if found := [(one.id, job.meta) for one, job in pairs if not one.created and one.id]:
-        record_needs(connection, found)
+    needs = [
+        (request.handle.id, request.job.meta)
+        for request in requests
+        if not request.handle.created and request.handle.id
+    ]
+    if needs:
+        record_needs(connection, needs)
 
 
-def _add_next_run(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], enqueued: list[EnqueuedJob]
-) -> tuple[Sequence[NewJob], list[EnqueuedJob]]:
-    """Insert the caller's next run, if there is one. Return the jobs as written, and handles."""
-    for index, job in enumerate(jobs):
-        if job.may_be_next_run and is_next_run(connection, job, own_id := enqueued[index].id):
-            (new,) = _insert(connection, [sharing(job)])
-            found = handle_of(new.id, job, "found")
-            enqueued = [found if one.id == own_id else one for one in enqueued]
-            enqueued[index] = new
-            return [*jobs[:index], sharing(job), *jobs[index + 1 :]], enqueued
-    return jobs, enqueued
+def _find_outside_index(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> set[EnqueueRequest]:
+    """Resolve the duplicates that the unique index would miss: shared keys and former names.
+
+    Returns the requests whose keys are shared, also with a job that can't stand in for them.
+    """
+    if not requests:
+        return set()
+    with_sharers = set()
+    for position, job_id in find_sharers(connection, jobs_of(requests)).items():
+        request = at_position(requests, position)
+        with_sharers.add(request)
+        if job_id:
+            request.resolve(job_id, "found")
+    resolve_renamed(connection, requests)
+    return with_sharers
 
 
-def _find_live_or_insert(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    """Like ``_find_or_insert``, but pass over the holders that are about to be cancelled."""
-    enqueued = _find_or_insert(connection, jobs)
-    if holders := {one.id for one in enqueued if not one.created}:
-        holders -= {one.id for one in enqueued if one.created}
-    if gone := set(disown_cancelled(connection, holders, may_wait=len(jobs) == 1)):
-        left = [job for job, one in zip(jobs, enqueued, strict=True) if one.id in gone]
-        again = iter(_find_live_or_insert(connection, left))
-        return [next(again) if one.id in gone else one for one in enqueued]
-    return enqueued
+def _insert_rows(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Insert jobs with the cheapest statement, and find the holders of the keys that are taken."""
+    if not requests:
+        return
+    jobs = jobs_of(requests)
+    has_ids = jobs[0].id is not None
+    if not has_ids and suits_copy(jobs):
+        for request, handle in zip(requests, copy_rows(connection, jobs), strict=True):
+            request.result = handle
+        return
+    # The statement for one job is cheaper to plan, but it refuses a key that may be shared.
+    if not has_ids and len(jobs) == 1:
+        inserted = enqueue_job(connection, jobs[0])
+        if inserted is not None:
+            requests[0].result = EnqueuedJob(inserted.id, jobs[0].job_name, created=True)
+            return
+    ids = [job.id for job in jobs] if has_ids else None
+    for row in enqueue_jobs(connection, jobs, ids):
+        request = at_position(requests, row.position)
+        request.result = EnqueuedJob(row.id, request.job.job_name, created=True)
+    _find_in_index(connection, requests)
+    if left := unresolved(requests):
+        _release_expired(connection, jobs_of(left), may_wait=len(jobs) == 1)
+        _insert_rows(connection, left)
 
 
-def _find_or_insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Check the keys that jobs share, and leave the others to the unique index."""
-    keyed = [index for index, job in enumerate(jobs) if job.idempotency_key and not job.key_policy]
-    if not keyed:
-        return _insert(connection, jobs)
-    sharers = find_sharers(connection, [jobs[index] for index in keyed])
-    holders = {keyed[position - 1]: job_id for position, job_id in sharers.items()}
-    holders.update(find_renamed(connection, {index: jobs[index] for index in keyed}))
-    found = {index: handle_of(one, jobs[index], "found") for index, one in holders.items() if one}
-    if new := {index: job for index, job in enumerate(jobs) if index not in found}:
-        found.update(zip(new, _insert(connection, list(new.values())), strict=True))
-    written = {index: jobs[index] for index in keyed if found[index].created}
-    shared = Counter(key_gate(job) for job in written.values() if job.shared_key)
-    for index, job in written.items():
-        if index in holders or (job.shared_key and shared[key_gate(job)] > 1):
+def suits_copy(jobs: Sequence[NewJob]) -> bool:
+    """Return whether COPY is worth it, and possible: it has no ON CONFLICT for keys."""
+    return len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs)
+
+
+def copy_rows(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Write jobs with COPY in the open transaction, and return their handles."""
+    # Django only wraps the errors of a cursor's own methods, which doesn't include COPY.
+    with noting_failure(connection), connection.wrap_database_errors:
+        ids = copy_jobs(connection, jobs)
+    return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
+
+
+def _find_in_index(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Resolve the requests that an INSERT has skipped with the holders of their keys."""
+    skipped = unresolved(requests)
+    if not skipped:
+        return
+    # A job that this call wrote stands in for its duplicates, even if it has expired already.
+    own_ids = {
+        request.job.identity: request.result.id
+        for request in requests
+        if request.result is not None
+    }
+    for request in skipped:
+        identity = request.job.identity
+        if identity and identity in own_ids:
+            request.result = EnqueuedJob(own_ids[identity], request.job.job_name, created=False)
+    if taken := unresolved(skipped):
+        for holder in find_unfinished(connection, jobs_of(taken)):
+            request = at_position(taken, holder.position)
+            request.result = EnqueuedJob(holder.id, request.job.job_name, created=False)
+
+
+def _warn_if_both_may_run(
+    requests: Sequence[EnqueueRequest], with_sharers: set[EnqueueRequest]
+) -> None:
+    created = [request for request in requests if request.handle.created]
+    jobs_per_key = Counter(key_gate(job) for job in jobs_of(created) if job.shared_key)
+    for request in created:
+        job = request.job
+        if request in with_sharers or (job.shared_key and jobs_per_key[key_gate(job)] > 1):
             logger.warning(
                 "Job %d (%s) has the same unique_by key as an unfinished job, but they wait for "
                 "different jobs, so both may run. To allow only one, pass an idempotency_key.",
-                found[index].id,
+                request.handle.id,
                 job.job_name,
             )
-    return [found[index] for index in range(len(jobs))]
 
 
-def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    has_ids = jobs[0].id is not None
-    if not has_ids and len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs):
-        # Django only wraps the errors of a cursor's own methods, which doesn't include COPY.
-        with noting_failure(connection), connection.wrap_database_errors:
-            ids = copy_jobs(connection, jobs)
-        return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
-    # The statement for one job is cheaper to plan, but it refuses a key that may be shared.
-    if not has_ids and len(jobs) == 1 and (inserted := enqueue_job(connection, jobs[0])):
-        created = {0: inserted.id}
-    else:
-        written = enqueue_jobs(connection, jobs, [job.id for job in jobs] if has_ids else None)
-        created = {one.position - 1: one.id for one in written}
-    # A job that this call wrote stands in for its duplicates, even if it has expired already.
-    keys = [job.identity or index for index, job in enumerate(jobs)]
-    own = {keys[index]: job_id for index, job_id in created.items()}
-    found = {index: own[key] for index, key in enumerate(keys) if key in own}
-    taken = [index for index in range(len(jobs)) if index not in found]
-    holders = find_unfinished(connection, [jobs[index] for index in taken]) if taken else []
-    found |= {taken[one.position - 1]: one.id for one in holders}
-    handles = {
-        index: EnqueuedJob(job_id, jobs[index].job_name, created=index in created)
-        for index, job_id in found.items()
-    }
-    if left := {index: jobs[index] for index in taken if index not in found}:
-        _release_expired(connection, list(left.values()), may_wait=len(jobs) == 1)
-        handles.update(zip(left, _insert(connection, list(left.values())), strict=True))
-    return [handles[index] for index in range(len(jobs))]
+def _reopen_if_cancelled(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], *, may_wait: bool
+) -> list[EnqueueRequest]:
+    """Free the keys of holders that are about to be cancelled. Return the requests to repeat."""
+    handles = [request.handle for request in requests]
+    holder_ids = {handle.id for handle in handles if not handle.created}
+    holder_ids -= {handle.id for handle in handles if handle.created}
+    disowned = set(disown_cancelled(connection, holder_ids, may_wait=may_wait))
+    reopen(request for request in requests if request.handle.id in disowned)
+    return unresolved(requests)
+
+
+def _add_next_run(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> Sequence[EnqueueRequest]:
+    """Insert the caller's next run, if there is one. Return the requests as they were written."""
+    for request in requests:
+        if request.job.may_be_next_run and is_next_run(connection, request.job, request.handle.id):
+            own_id = request.handle.id
+            # A separate request, because a retry after a rollback needs the job with its key.
+            next_run = EnqueueRequest(sharing(request.job))
+            _insert_rows(connection, [next_run])
+            for other in requests:
+                if other.handle.id == own_id:
+                    other.resolve(next_run.handle.id, "found")
+            request.result = next_run.handle
+            return [next_run if other is request else other for other in requests]
+    return requests
+
+
+def _link(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Link the new jobs to their parents, their batches and the keys that they share."""
+    linked = [
+        (request.handle.id, request.job)
+        for request in requests
+        if (request.job.is_linked or request.job.shared_key) and request.handle.created
+    ]
+    if linked:
+        link_jobs(connection, linked)
+    shared = {job_id: job for job_id, job in linked if job.shared_key}
+    if shared:
+        share_keys(connection, shared, [former_gates(job) for job in shared.values()])
 
 
 def _release_expired(

@@ -35,16 +35,17 @@ from ..store.enqueue import NewJob, find_unfinished
 from ..store.gates.batches import insert_batch, keep_outsiders
 from ..store.gates.dependencies import Dependency
 from ..store.keys import find_by_key
-from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
+from .enqueue_requests import EnqueueRequest
+from .enqueueing import enqueue_all, enqueue_one, new_job
 from .gates.links import check_members
 from .guards.mistakes import sync_only
 from .guards.unapplied import warn_unapplied
 from .handles.enqueued import Batch, EnqueuedJob, get_job
-from .keys.former_names import aliases_of
 from .keys.origins import noting_async_caller
 from .keys.throttle import RESERVED
 from .keys.unique import as_callback, is_throttled
 from .options import EnqueueOptions, EnqueueValues, option_for
+from .pipeline import run_pipeline
 from .routing import on_common_shard
 from .tenants import default_tenant, with_tenant_of
 
@@ -102,7 +103,7 @@ class JobRequest(Generic[P]):
                 Nothing was written; the transaction is usable.
         """
         arguments = self._bind(args, kwargs)
-        return _enqueue(new_job(self.definition, self.options, arguments))
+        return enqueue_one(new_job(self.definition, self.options, arguments))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
@@ -132,7 +133,9 @@ class JobRequest(Generic[P]):
             known = self.definition.signature.parameters
             options = filter(None, (option_for(name) for name in kwargs if name not in known))
             example = ", ".join(f"{name}=..." for name in options)
-            if example and not any(one.kind is one.VAR_KEYWORD for one in known.values()):
+            if example and not any(
+                parameter.kind is parameter.VAR_KEYWORD for parameter in known.values()
+            ):
                 error.args = (f"{error} To set options, call using({example}) on the job first.",)
             raise
 
@@ -206,9 +209,10 @@ def enqueue_copy(
     name: str, arguments: Mapping[str, Any], stored: Mapping[str, Any], **options: Any
 ) -> EnqueuedJob:
     """Like ``enqueue``, for a copy of a job's ``stored`` arguments, which may have been edited."""
-    definition, checked = registry.get(name), EnqueueOptions().changed(**options)
+    definition = registry.get(name)
+    checked = EnqueueOptions().changed(**options)
     bound = definition.bind_again(_by_name(name, arguments), stored)
-    return _enqueue(new_job(definition, checked, bound))
+    return enqueue_one(new_job(definition, checked, bound))
 
 
 @sync_only()
@@ -290,11 +294,6 @@ def _row_of(prepared: PreparedJob) -> NewJob:
     raise TypeError(f"Expected the result of my_job.prepare(…), not {short_repr(prepared)}.")
 
 
-def _enqueue(job: NewJob) -> EnqueuedJob:
-    # A single statement can't check a key under former names.
-    return enqueue_all([job])[0] if aliases_of(job) else enqueue_one(job)
-
-
 # Write a new batch with its members and callbacks.
 
 
@@ -307,17 +306,20 @@ def write_batch(
         warn_unapplied(job_name, "batch", "enqueue_batch() puts its jobs in the new batch.")
     with transaction.atomic(using=connection.alias):
         batch = Batch(insert_batch(connection, name=name))
-        rows = [replace(row, batch_id=batch.id, new_batch_id=batch.id) for row in rows]
+        requests = [
+            EnqueueRequest(replace(row, batch_id=batch.id, new_batch_id=batch.id)) for row in rows
+        ]
         waiting = {Dependency(batch.id, True, wants): row for row, wants in callbacks}
         # A callback is inserted last, but its key has to be taken in order with the members'.
         reservations = {
-            parent: replace(row, is_reservation=True)
+            parent: EnqueueRequest(replace(row, is_reservation=True))
             for parent, row in waiting.items()
             if is_throttled(row, [*row.dependencies, parent])
         }
-        enqueued = enqueue_or_find(rows, list(reservations.values()))
-        members = [one for one in enqueued[: len(rows)] if one.outcome != "missing"]
-        holders = dict(zip(reservations, enqueued[len(rows) :], strict=True))
+        run_pipeline(requests, reservations=list(reservations.values()))
+        handles = [request.handle for request in requests]
+        members = [handle for handle in handles if handle.outcome != "missing"]
+        holders = {parent: reservation.handle for parent, reservation in reservations.items()}
         # An existing job that holds a member's key is in another batch or in none.
         others = {member.id for member in members if not member.created}
         if outsiders := others - {member.id for member in members if member.created}:
@@ -351,7 +353,8 @@ def find_unique(
     definition: JobDefinition, options: EnqueueOptions, arguments: dict[str, Any]
 ) -> EnqueuedJob | None:
     """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
-    key, tenant = options.idempotency_key or _key_of(definition, arguments), options.tenant
+    key = options.idempotency_key or _key_of(definition, arguments)
+    tenant = options.tenant
     if tenant is None:
         tenant = default_tenant()
 
@@ -359,7 +362,8 @@ def find_unique(
         for name in definition.names:
             # Only the name, tenant and key matter.
             job = NewJob(name, "", tenant, 0, "{}", 1, 1)
-            job.idempotency_key, job.key_policy = key, definition.key_policy
+            job.idempotency_key = key
+            job.key_policy = definition.key_policy
             if job_id := find_by_key(connections[get_settings().database], job):
                 # A period can outlast the history of its job.
                 with suppress(JobNotFound):
@@ -381,5 +385,6 @@ def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
             f"find() takes the unique_by arguments of {definition.name}, which are "
             f"{list(definition.unique_by)}, not {list(arguments)}."
         )
-    limit, stored = get_settings().max_stored_payload_bytes, definition.storable(arguments)
+    limit = get_settings().max_stored_payload_bytes
+    stored = definition.storable(arguments)
     return definition.unique_key_of(encode_payload(stored, max_bytes=limit))

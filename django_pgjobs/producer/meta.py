@@ -78,10 +78,13 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
 
 def _pass_on_tags(parent: JobContext, given: tuple[str, ...], is_shared: bool) -> dict[str, Any]:
     """Return a child's inherited meta. From a shared job on, tags become ``parent_tags``."""
-    tags, shared = (_inherited_tags(parent, key, given) for key in ("tags", "parent_tags"))
+    tags = _inherited_tags(parent, "tags", given)
+    shared = _inherited_tags(parent, "parent_tags", given)
     if is_shared:
-        tags, shared = [], [*dict.fromkeys(tags + shared)][:MAX_TAGS]
-    return {key: some for key, some in (("tags", tags), ("parent_tags", shared)) if some}
+        shared = [*dict.fromkeys(tags + shared)][:MAX_TAGS]
+        tags = []
+    inherited = {"tags": tags, "parent_tags": shared}
+    return {key: values for key, values in inherited.items() if values}
 
 
 def _inherited_tags(parent: JobContext, key: str, given: tuple[str, ...]) -> list[str]:
@@ -89,16 +92,18 @@ def _inherited_tags(parent: JobContext, key: str, given: tuple[str, ...]) -> lis
     kinds = {tag.partition(":")[:2] for tag in given}
     # There is no telling which job of a chunk the child is for.
     chunk = parent.chunk if isinstance(parent, ChunkedJob) else []
-    tags, *others = (claimed_meta(one).get(key, []) for one in (parent, *chunk))
+    tags, *others = (claimed_meta(context).get(key, []) for context in (parent, *chunk))
     common = set(tags).intersection(*others)
     return [tag for tag in tags if tag in common and tag.partition(":")[:2] not in kinds]
 
 
 def _lineage(parent: JobContext) -> dict[str, list[str]]:
     """Return what links the jobs that ``parent`` enqueues to workflows: see children.sql."""
-    inherited, own = claimed_meta(parent), [str(parent.id)]
+    inherited = claimed_meta(parent)
+    own = [str(parent.id)]
     outer = inherited.get("workflows", [])
-    if not (workflows := outer if parent._journal is None else outer + own):
+    workflows = outer if parent._journal is None else outer + own
+    if not workflows:
         return {}
     ancestors = inherited.get("ancestors", []) + own if outer else []
     del ancestors[_ANCESTORS_AT_MOST:-_ANCESTORS_AT_MOST]

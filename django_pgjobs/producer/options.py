@@ -298,7 +298,7 @@ def _parent_problems(options: EnqueueOptions) -> list[str]:
             "batch must be the result of enqueue_batch(), or context.batch, not "
             f"{options.batch!r}."
         )
-    parents = [one.parent_id for one in options.dependencies]
+    parents = [dependency.parent_id for dependency in options.dependencies]
     if len(parents) > len(set(parents)):
         problems.append("A job can appear in only one of after, after_ended and after_failed.")
     if len(parents) > MAX_PARENTS:
@@ -311,7 +311,9 @@ def _parent_problems(options: EnqueueOptions) -> list[str]:
 
 def _time_problems(options: EnqueueOptions) -> list[str]:
     problems = []
-    delay, at, expires = options.delay, options.at, options.expires
+    delay = options.delay
+    at = options.at
+    expires = options.expires
     if delay is not None and at is not None:
         problems.append("Pass either delay or at, not both.")
     if delay is not None and not (isinstance(delay, timedelta) and delay <= LONGEST_DURATION):

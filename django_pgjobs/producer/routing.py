@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import cache
-
-from django.db import transaction
 
 from ..conf import get_settings, get_shards
 from ..exceptions import EnqueueError
 from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
-from .handles.enqueued import EnqueuedJob
+from .enqueue_requests import EnqueueRequest
 from .tenants import default_tenant
 from .transactions import check_transactions, has_transaction
 
@@ -25,7 +23,7 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
     """
     if not get_settings().shards:
         return nullcontext()
-    aliases = list(_route(jobs)) or [_shard_of_caller()]
+    aliases = list(_route([EnqueueRequest(job) for job in jobs])) or [_shard_of_caller()]
     if len(aliases) > 1:
         raise EnqueueError(
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
@@ -35,36 +33,26 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
     return on_shard(aliases[0])
 
 
-def write_by_shard(
-    jobs: list[NewJob], write: Callable[[list[NewJob]], list[EnqueuedJob]]
-) -> list[EnqueuedJob]:
-    """Insert jobs on their shards, committing only once all are inserted. Keeps their order.
+def split_by_shard(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
+    """Return the requests of each shard, in the order in which to write to the shards.
 
     Raises:
         EnqueueError: the caller's transaction is not on the shard of one of the jobs.
     """
-    if not get_settings().shards:
-        return write(jobs)
-    positions = _route(jobs)
-    check_transactions(positions)
-    written: dict[int, EnqueuedJob] = {}
-    with ExitStack() as transactions:
-        for alias, part in positions.items():
-            transactions.enter_context(transaction.atomic(using=alias))
-            with on_shard(alias):
-                written.update(zip(part, write([jobs[index] for index in part]), strict=True))
-    return [written[index] for index in range(len(jobs))]
+    by_shard = _route(requests)
+    check_transactions(by_shard)
+    return by_shard
 
 
-def _route(jobs: Sequence[NewJob]) -> dict[str, list[int]]:
-    """Return the positions of the jobs of each shard."""
+def _route(requests: Sequence[EnqueueRequest]) -> dict[str, list[EnqueueRequest]]:
     # Cached: the project's function may run a query, and its answer may change during this call.
     find = cache(shard_for)
-    positions: dict[str, list[int]] = {}
-    for index, job in enumerate(jobs):
-        positions.setdefault(find(tenant=job.tenant_id, queue=job.queue), []).append(index)
+    by_shard: dict[str, list[EnqueueRequest]] = {}
+    for request in requests:
+        alias = find(tenant=request.job.tenant_id, queue=request.job.queue)
+        by_shard.setdefault(alias, []).append(request)
     # Sorted, because neither server would detect a deadlock that spans both.
-    return dict(sorted(positions.items()))
+    return {alias: by_shard[alias] for alias in sorted(by_shard)}
 
 
 def _shard_of_caller() -> str:

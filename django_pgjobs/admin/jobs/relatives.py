@@ -17,7 +17,7 @@ from django.utils.translation import gettext as _
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob, CronSchedule
 from ...models.internal import JobDependency
-from ...store.gates.chains import Dependency, list_chain
+from ...store.gates.chains import ChainLink, list_chain
 from ...store.monitoring.server import read_only
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import admin_url
@@ -122,7 +122,7 @@ def _read_links(request: HttpRequest, job_id: int) -> Paged[Relative]:
 
 
 def _nodes_of(
-    chain: Collection[Dependency],
+    chain: Collection[ChainLink],
     found: Mapping[int, Any],
     current: int,
     url_of: Callable[[int, bool], str],

@@ -23,8 +23,8 @@ from ...definitions.attempts.context import running_job
 from ...definitions.attempts.persistence import is_in_transaction
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
-from ...producer.enqueueing import insert_one, new_job
-from ...producer.guards.quotas import check_quotas
+from ...producer.enqueueing import new_job
+from ...producer.fast_path import fast_enqueue
 from ...producer.guards.row_security import find_tenant_setting
 from ...producer.guards.secrets import warn_of_secret
 from ...producer.options import EnqueueOptions
@@ -236,11 +236,10 @@ def _tenant_setting(alias: str, job: NewJob) -> str:
 
 def _insert(connection: BaseDatabaseWrapper, job: NewJob, tenant: str) -> None:
     querying = partial(_querying, connection, tenant)
-    with on_shard(connection.alias) if get_settings().shards else nullcontext():
-        if get_settings().quotas:
-            with querying():
-                check_quotas([job])
-        insert_one(job, querying)
+    shard = on_shard(connection.alias) if get_settings().shards else nullcontext()
+    with shard, fast_enqueue(job, scope=querying):
+        # Celery has its own id for the task, and nothing else to write.
+        pass
 
 
 @contextmanager

@@ -115,9 +115,11 @@ def _cause_of(job: ResolvedJob) -> Cause:
 
 def _doomed(failed: set[JobId], behind: Iterable[Descendant]) -> dict[JobId, int]:
     """Map the jobs down a chain to their failed parents, to save a round for each link."""
-    ended, parents = set[int](failed), {}
+    ended = set[int](failed)
+    parents = {}
     for job in behind:
-        if (missed := ended.intersection(job.needs)) and ended.issuperset(job.awaits):
+        missed = ended.intersection(job.needs)
+        if missed and ended.issuperset(job.awaits):
             ended.add(job.id)
             parents[job.id] = min(missed)
     return parents

@@ -34,16 +34,19 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
         EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
     """
     new = {job.new_batch_id for _, job in jobs if job.new_batch_id}
-    if parent_ids := {one.parent_id for _, job in jobs for one in job.dependencies}:
+    parent_ids = {dependency.parent_id for _, job in jobs for dependency in job.dependencies}
+    if parent_ids:
         batches = read_outsiders(connection, parent_ids) if parent_ids - new else []
-        outsiders = {one.batch_id: one.job_ids for one in batches}
+        outsiders = {batch.batch_id: batch.job_ids for batch in batches}
         gates = _add_parents(connection, _dependencies_of(connection, jobs, outsiders))
         # A new batch can't end before its callbacks are visible, so its last member unblocks them.
         unblock_after_commit(gate for gate in gates if id_of(gate) not in new)
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new:
             hold_batch(connection, batch_id)
-        problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
+        problems = [
+            member.problem for member in join_batch(connection, batch_id, ids) if member.problem
+        ]
         if problems:
             hint = _shard_hint() if problems[0] == "unknown" else ""
             raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
@@ -79,11 +82,13 @@ def _dependencies_of(
 ) -> Sequence[tuple[JobId, Dependency]]:
     # Successors come first, because one may also be an outsider.
     named: dict[JobId, list[Dependency]] = defaultdict(list)
-    given = [(job_id, one) for job_id, job in jobs for one in job.dependencies]
-    for job_id, one in follow_successors(connection, given):
-        named[job_id].append(one)
+    given = [(job_id, dependency) for job_id, job in jobs for dependency in job.dependencies]
+    for job_id, dependency in follow_successors(connection, given):
+        named[job_id].append(dependency)
     wanted = [
-        (job_id, one) for job_id, job in jobs for one in _parents_of(job, named[job_id], outsiders)
+        (job_id, dependency)
+        for job_id, job in jobs
+        for dependency in _parents_of(job, named[job_id], outsiders)
     ]
     return follow_successors(connection, wanted) if any(outsiders.values()) else wanted
 
@@ -96,7 +101,7 @@ def _parents_of(
     Raises:
         InvalidOption: a parent would have to both succeed and fail.
     """
-    parents = {one.parent_id: one for one in named}
+    parents = {dependency.parent_id: dependency for dependency in named}
     for batch in named:
         for job_id in outsiders.get(batch.parent_id, ()):
             implied = Dependency(job_id, False, batch.wants)
@@ -115,15 +120,16 @@ def _add_parents(
 ) -> list[str]:
     """Block jobs until their parents have finished, and return the gates where they wait."""
     added = add_dependencies(connection, wanted)
-    for one in added:
-        if one.missing_id is not None:
+    for dependency in added:
+        missing_id = dependency.missing_id
+        if missing_id is not None:
             raise EnqueueError(
-                f"There is no job or batch {one.missing_id} to wait for. It was rolled back, its "
+                f"There is no job or batch {missing_id} to wait for. It was rolled back, its "
                 "transaction has not committed yet, or it is older than the history's retention. "
                 "Enqueue both in one transaction, or this one after the other has committed."
                 + _shard_hint()
             )
-    return [one.gate for one in added if one.gate is not None]
+    return [dependency.gate for dependency in added if dependency.gate is not None]
 
 
 def _shard_hint() -> str:

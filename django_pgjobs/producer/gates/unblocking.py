@@ -72,7 +72,10 @@ def lock_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Cau
     """Lock jobs without waiting, and map those that are to be cancelled to their workflows."""
     # The check follows the lock, or it could miss a request that has just debounced into the job.
     workflows = check_children(connection, lock_duplicates(connection, ids))
-    return {child: Cause(EndReason.WORKFLOW_CANCELLED, one) for child, one in workflows.items()}
+    return {
+        child: Cause(EndReason.WORKFLOW_CANCELLED, workflow_id)
+        for child, workflow_id in workflows.items()
+    }
 
 
 def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[CancelledJob]:
@@ -80,7 +83,7 @@ def cancel_late_children(connection: Executor, ids: Iterable[JobId]) -> list[Can
     with open_transaction(connection):
         children = lock_children(connection, ids)
         superseded, _ = cancel_superseded(connection, list(children))
-        reasons = [f"Cancelled with its workflow, job {one.id}." for one in children.values()]
+        reasons = [f"Cancelled with its workflow, job {cause.id}." for cause in children.values()]
         found = superseded + cancel_jobs(
             connection, list(children), reason=reasons, causes=children
         )

@@ -63,7 +63,8 @@ def hint_if_no_worker() -> None:
     """With ``DEBUG``, look for a worker once, on another connection: an error spoils nothing."""
     if settings.DEBUG and not is_test_run() and worker_check.acquire(blocking=False):
         with suppress(RuntimeError):
-            (thread := Thread(target=_hint, args=[get_settings().database], daemon=True)).start()
+            thread = Thread(target=_hint, args=[get_settings().database], daemon=True)
+            thread.start()
             # The query may be waiting for a lock that the caller holds.
             thread.join(timeout=2)
 

@@ -35,7 +35,8 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
         ImproperlyConfigured: there is no key to encrypt with.
     """
-    conf, plain = get_settings(), payload
+    conf = get_settings()
+    plain = payload
     if definition.encrypt or (conf.encrypt and definition.encrypt is None):
         arguments = json.loads(payload)
         names = names_to_encrypt(definition, arguments, by_default=conf.encrypt)
@@ -76,7 +77,8 @@ def warn_of_arguments(job_name: str, arguments: dict[str, Any]) -> None:
     """Warn if an argument looks like a secret, in the cases that ``refuse`` doesn't cover."""
     if get_settings().secrets == "allow":
         return
-    if isinstance(args := arguments.get("args"), list):
+    args = arguments.get("args")
+    if isinstance(args, list):
         arguments = name_positions(args, task_parameters.get(job_name, ())) | arguments
     if (name := find_suspect(arguments)) is not None:
         warn_of_secret(job_name, name)

@@ -12,7 +12,7 @@ from typing import Any, Final
 from ...store.enqueue import NewJob
 from ...store.execute import Executor
 from ...store.keys import StoredOptions, read_options
-from ..handles.enqueued import EnqueuedJob
+from ..enqueue_requests import EnqueueRequest
 from ..options import EnqueueOptions, aware
 
 logger = logging.getLogger("django_pgjobs")
@@ -27,7 +27,8 @@ _reported: Final[set[str]] = set()
 
 def given_options(options: EnqueueOptions) -> dict[str, Any]:
     """Return the options that the caller has passed, of those that may not apply."""
-    return {name: one for name in _CHECKED if (one := getattr(options, name)) not in (None, ())}
+    values = {name: getattr(options, name) for name in _CHECKED}
+    return {name: value for name, value in values.items() if value not in (None, ())}
 
 
 def warn_unapplied(name: str, options: str, reason: str) -> None:
@@ -35,12 +36,14 @@ def warn_unapplied(name: str, options: str, reason: str) -> None:
     logger.warning("An enqueue of %s did not apply %s. %s", name, options, reason)
 
 
-def warn_if_kept(connection: Executor, enqueued: Iterable[tuple[NewJob, EnqueuedJob]]) -> None:
+def warn_if_kept(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
     """Warn if jobs that got new arguments differ from the options that came with those."""
     replaced = {
-        one.id: job
-        for job, one in enqueued
-        if one.outcome == "replaced" and job.given and job.given.keys() != {"idempotency_key"}
+        request.handle.id: request.job
+        for request in requests
+        if request.handle.outcome == "replaced"
+        and request.job.given
+        and request.job.given.keys() != {"idempotency_key"}
     }
     for row in read_options(connection, replaced) if replaced else ():
         job = replaced[row.id]
@@ -56,16 +59,16 @@ def warn_if_kept(connection: Executor, enqueued: Iterable[tuple[NewJob, Enqueued
             logger.warning(message, row.id, job.job_name)
 
 
-def warn_if_dropped(connection: Executor, enqueued: Iterable[tuple[NewJob, EnqueuedJob]]) -> None:
+def warn_if_dropped(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
     """Warn, once per job name, if a duplicate asked for another time, queue or priority."""
     found = {
-        one.id: job
-        for job, one in enqueued
-        if job.given
-        and one.outcome == "found"
-        and not (job.key_policy and job.key_policy.replaces)
-        and not _URGENCY.isdisjoint(job.given)
-        and job.job_name not in _reported
+        request.handle.id: request.job
+        for request in requests
+        if request.job.given
+        and request.handle.outcome == "found"
+        and not (request.job.key_policy and request.job.key_policy.replaces)
+        and not _URGENCY.isdisjoint(request.job.given)
+        and request.job.job_name not in _reported
     }
     for row in read_options(connection, found) if found else ():
         job = found[row.id]
@@ -79,7 +82,8 @@ def warn_if_dropped(connection: Executor, enqueued: Iterable[tuple[NewJob, Enque
 
 
 def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
-    due, now = aware(row.scheduled_at), datetime.now(UTC)
+    due = aware(row.scheduled_at)
+    now = datetime.now(UTC)
     # A retry overwrites the time that the job was enqueued for.
     is_waiting = row.started_at is None
     delay = due.astimezone(UTC) - aware(row.created_at)
@@ -93,7 +97,9 @@ def _dropped(job: NewJob, row: StoredOptions) -> Sequence[str]:
 
 
 def _kept(job: NewJob, row: StoredOptions) -> Sequence[str]:
-    given, old, new = job.given or {}, json.loads(row.meta or "{}"), json.loads(job.meta or "{}")
+    given = job.given or {}
+    old = json.loads(row.meta or "{}")
+    new = json.loads(job.meta or "{}")
     due = aware(row.scheduled_at)
     expiry = due + job.expires_in if job.expires_in else job.expires_at
     applies = {

@@ -35,9 +35,10 @@ def is_wrapped(definition: JobDefinition) -> bool:
         return False
     reached: list[Any] = [bound]
     for _ in range(_DEPTH):
-        reached = [part for one in reached for part in _held_by(one)][:_WIDTH]
+        reached = [part for value in reached for part in _held_by(value)][:_WIDTH]
         if any(
-            issubclass(type(one), JobRequest) and one.definition is definition for one in reached
+            issubclass(type(value), JobRequest) and value.definition is definition
+            for value in reached
         ):
             return True
     return False

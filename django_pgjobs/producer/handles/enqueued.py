@@ -318,7 +318,7 @@ def get_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:
         with suppress(JobNotFound, ParseError):
             ids.append(parse_id(_parse_job_id(job_id)))
     states = read_states(ids)
-    return {one: _handle_with(one, states[one]) for one in ids if one in states}
+    return {job_id: _handle_with(job_id, states[job_id]) for job_id in ids if job_id in states}
 
 
 async def aget_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:

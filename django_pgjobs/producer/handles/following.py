@@ -147,16 +147,20 @@ class _Follower:
         tenants: Mapping[str, str],
         on_finish: Callable[[], None],
     ) -> None:
-        self._tenants, self._on_finish = tenants, on_finish
-        self._id, self._at = job_id, parse_position(after)
-        self._ends_at, self._yield_at = deadline_after(timeout), -inf
+        self._tenants = tenants
+        self._on_finish = on_finish
+        self._id = job_id
+        self._at = parse_position(after)
+        self._ends_at = deadline_after(timeout)
+        self._yield_at = -inf
         self._alias: str | None = None
         self._last: JobOutput | None = None
         self.is_done = False
 
     def accept(self, output: JobOutput) -> list[JobOutput]:
         """Move past a read. Return it if it is worth yielding."""
-        before, self._at = self._at, parse_position(output.position)
+        before = self._at
+        self._at = parse_position(output.position)
         has_new_status = self._last is not None and self._last.status != output.status
         self._last = output
         self.is_done = output.is_finished or monotonic() >= self._ends_at
@@ -234,7 +238,8 @@ def _read(reader: Reader, tenants: Mapping[str, str]) -> tuple[str, JobOutput]:
 
 def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[JobOutput | None]:
     """Return the future result of ``find_output`` for a reader with this tenant setting."""
-    key, future = (os.getpid(), alias), Future[JobOutput | None]()
+    key = (os.getpid(), alias)
+    future = Future[JobOutput | None]()
     with _lock:
         if key not in _requests:
             # A thread may inherit context variables, which belong to one request.
@@ -249,7 +254,11 @@ def join_next_poll(alias: str, reader: Reader, tenant: str | None) -> Future[Job
 def _run(key: tuple[int, str]) -> None:
     while by_tenant := _take_next(key):
         for tenant, requests in by_tenant.items():
-            wanted = {one: requests[one] for one in requests if one.set_running_or_notify_cancel()}
+            wanted = {
+                future: requests[future]
+                for future in requests
+                if future.set_running_or_notify_cancel()
+            }
             _answer(key[1], wanted, tenant)
     connections.close_all()
 

@@ -64,7 +64,8 @@ def write_message(job_id: int, message: EncodedMessage) -> bool | None:
         return None
     if get_settings().shards:
         check_transactions([alias], "message")
-    owner, is_secret = Owner(job_id, job.tenant_id), is_encrypted(job.job_name)
+    owner = Owner(job_id, job.tenant_id)
+    is_secret = is_encrypted(job.job_name)
 
     def insert(stored_name: str) -> bool | None:
         payload = owner.seal(stored_name, text, encrypts=is_secret)

@@ -85,7 +85,7 @@ def output_of(readers: Sequence[tuple[Any, Position]]) -> list[JobOutput]:
     ]
     outputs = []
     for (job, at), pieces in zip(readers, read_output(get_connection(), wanted), strict=True):
-        if at.claim == job.claims and any(one.is_discard for one in pieces):
+        if at.claim == job.claims and any(piece.is_discard for piece in pieces):
             (whole,) = read_output(get_connection(), [(job.pk, job.claims, None)])
             outputs.append(_advance(job, at, whole, is_whole=True))
         else:
@@ -108,19 +108,20 @@ def _text_of(job_id: int, piece: StoredPiece) -> str:
 
 
 def _advance(job: Any, at: Position, pieces: list[StoredPiece], *, is_whole: bool) -> JobOutput:
-    numbers = (one.number for one in pieces if one.claim == job.claims)
-    number, is_restart = max(numbers, default=0 if is_whole else at.number), False
+    numbers = (piece.number for piece in pieces if piece.claim == job.claims)
+    number = max(numbers, default=0 if is_whole else at.number)
+    is_restart = False
     # A replay replaces the mark of a discard, which is no reason to start over.
-    pieces = [one for one in pieces if not one.is_discard]
+    pieces = [piece for piece in pieces if not piece.is_discard]
     if is_whole:
         # The reader goes on only if all of its rows are kept.
-        kept = sum((one.claim, one.number) <= (at.claim, at.number) for one in pieces)
+        kept = sum((piece.claim, piece.number) <= (at.claim, at.number) for piece in pieces)
         is_restart = kept != at.rows or at.claim > job.claims
         at = Position() if is_restart else at
         pieces = pieces[at.rows :]
-    is_cut = bool(at.is_cut) or any(one.is_cut for one in pieces)
+    is_cut = bool(at.is_cut) or any(piece.is_cut for piece in pieces)
     return JobOutput(
-        text="".join(_text_of(job.pk, one) for one in pieces),
+        text="".join(_text_of(job.pk, piece) for piece in pieces),
         position=f"{job.claims}-{number}-{at.rows + len(pieces)}-{is_cut:d}",
         is_restart=is_restart,
         is_cut=is_cut,

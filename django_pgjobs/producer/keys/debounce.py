@@ -11,30 +11,33 @@ from collections.abc import Sequence
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ...store.enqueue import NewJob
 from ...store.keys import lock_debounced, share_keys
-from ..handles.enqueued import EnqueuedJob, handle_of
-from ..inserting import insert_jobs, sharing
-from .former_names import with_aliases
+from ..enqueue_requests import EnqueueRequest, at_position, unresolved
+from ..inserting import insert_or_find, sharing
+from .former_names import under_all_names
 from .replacement import change_jobs
 
 
-def enqueue_debounced(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    """Update the waiting jobs and insert the rest. The keys of ``jobs`` must be distinct.
+def enqueue_debounced(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Update the waiting jobs and insert the rest. The requests' keys must be distinct.
 
     Needs an open transaction. The caller then assigns the jobs their positions in their groups.
     """
-    if not jobs:
-        return []
-    named = with_aliases(enumerate(jobs))
-    locked = lock_debounced(connection, [job for _, job in named])
-    ids = {named[position - 1][0]: job_id for position, job_id in locked.items()}
-    if changes := {job_id: named[position - 1][1] for position, job_id in locked.items()}:
+    if not requests:
+        return
+    lookups = under_all_names(requests)
+    locked = lock_debounced(connection, [lookup.job for lookup in lookups])
+    changes = {}
+    for position, job_id in locked.items():
+        match = at_position(lookups, position)
+        match.request.resolve(job_id, "replaced")
+        changes[job_id] = match.job
+    if changes:
         change_jobs(connection, changes)
         share_keys(connection, changes)
-    found = {index: handle_of(job_id, jobs[index], "replaced") for index, job_id in ids.items()}
-    new = {index: sharing(job) for index, job in enumerate(jobs) if index not in ids}
-    found.update(zip(new, insert_jobs(connection, list(new.values())), strict=True))
-    return [found[index] for index in range(len(jobs))]
+
+    new = unresolved(requests)
+    for request in new:
+        # The key stays out of the unique index, because a running or locked job may have it too.
+        request.job = sharing(request.job)
+    insert_or_find(connection, new)

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...store.enqueue import NewJob, key_gate
-from ...store.execute import Executor, JobId
+from ...store.execute import Executor
 from ...store.keys import find_holders
+from ..enqueue_requests import EnqueueRequest, at_position
+
+
+@dataclass(slots=True)
+class KeyLookup:
+    """A request's job under one of its names."""
+
+    request: EnqueueRequest
+    job: NewJob
 
 
 def aliases_of(job: NewJob) -> list[NewJob]:
@@ -22,24 +31,33 @@ def aliases_of(job: NewJob) -> list[NewJob]:
     return [replace(job, job_name=name) for name in names if name != job.job_name]
 
 
-def with_aliases(jobs: Iterable[tuple[int, NewJob]]) -> list[tuple[int, NewJob]]:
-    """Return numbered jobs, each followed by its aliases with the same number."""
-    return [(index, one) for index, job in jobs for one in (job, *aliases_of(job))]
+def under_all_names(requests: Iterable[EnqueueRequest]) -> list[KeyLookup]:
+    """Return each request's job under its current name, and then under its former ones."""
+    return [
+        KeyLookup(request, job)
+        for request in requests
+        for job in (request.job, *aliases_of(request.job))
+    ]
 
 
 def former_gates(job: NewJob) -> dict[str, str]:
     """Return the gates of a debounced job's key, by its former names."""
-    return {one.job_name: key_gate(one) for one in aliases_of(job) if job.is_debounced}
+    return {alias.job_name: key_gate(alias) for alias in aliases_of(job) if job.is_debounced}
 
 
-def find_renamed(connection: Executor, jobs: Mapping[int, NewJob]) -> dict[int, JobId]:
-    """Return the holders of the keys of renamed jobs by index, preferring the current name."""
-    named = with_aliases((index, job) for index, job in jobs.items() if aliases_of(job))
-    holders = find_holders(connection, [job for _, job in named]) if named else {}
-    return {named[at - 1][0]: one for at, one in sorted(holders.items(), reverse=True) if one}
+def resolve_renamed(connection: Executor, requests: Iterable[EnqueueRequest]) -> None:
+    """Give renamed jobs the holders of their keys, preferring one with the current name."""
+    lookups = under_all_names(request for request in requests if aliases_of(request.job))
+    if not lookups:
+        return
+    holders = find_holders(connection, [lookup.job for lookup in lookups])
+    # In reverse, so that the current name overwrites the others.
+    for position, job_id in sorted(holders.items(), reverse=True):
+        if job_id:
+            at_position(lookups, position).request.resolve(job_id, "found")
 
 
 def all_aliases(definitions: Iterable[JobDefinition] = registry) -> str:
     """Return a JSON object that maps each name of a renamed job to all of its names."""
-    renamed = [one for one in definitions if one.former_names]
-    return json.dumps({name: one.names for one in renamed for name in one.names})
+    renamed = [definition.names for definition in definitions if definition.former_names]
+    return json.dumps({name: names for names in renamed for name in names})

@@ -26,41 +26,43 @@ from ...exceptions import EnqueueError
 from ...store.administer import limit_lock_wait
 from ...store.enqueue import NewJob, reserve_ids
 from ...store.execute import JobId, open_transaction
-from ..handles.enqueued import EnqueuedJob
+from ..enqueue_requests import EnqueueRequest, reopen
 
 #: The most jobs in one INSERT, which bounds the statement's size.
 INSERT_AT_MOST: Final = 10_000
 
-#: Attempts at a single key. Each fails only if another transaction changed its holder meanwhile.
+#: Tries for a single key. Each fails only if another transaction changed its holder meanwhile.
 _TRIES: Final = 100
 
 
 class ContendedKeyError(Exception):
-    """An attempt can't continue without revisiting a key."""
+    """A write can't continue without revisiting a key."""
 
 
-#: Writes jobs and returns one handle for each, or raises ``ContendedKeyError``.
-Attempt = Callable[[BaseDatabaseWrapper, Sequence[NewJob]], list[EnqueuedJob]]
+#: Resolves every request, or raises ``ContendedKeyError``.
+Writer = Callable[[BaseDatabaseWrapper, Sequence[EnqueueRequest]], None]
 
 
 def in_key_order(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
-) -> list[EnqueuedJob]:
-    """Write jobs in as few attempts as possible, in the open transaction.
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
+) -> None:
+    """Resolve requests with as few calls of ``write`` as possible, in the open transaction.
 
     Raises:
         EnqueueError: a key is taken, but its holder was never found.
     """
-    if not any(job.idempotency_key for job in jobs):
-        return attempt(connection, jobs) if jobs else []
-    if (written := _try(connection, jobs, attempt)) is not None:
-        return written
+    if not requests:
+        return
+    if not any(request.job.idempotency_key for request in requests):
+        write(connection, requests)
+        return
+    if _try(connection, requests, write):
+        return
     # Ids and due times keep the caller's order, because they decide what is claimed first.
-    reserved = reserve_ids(connection, count=len(jobs))
-    pinned = [_pin(*pair, reserved.now) for pair in zip(jobs, reserved.ids, strict=True)]
-    order = sorted(range(len(jobs)), key=lambda index: _sort_key(jobs[index]))
-    written = _in_halves(connection, [pinned[index] for index in order], attempt)
-    return [one for _, one in sorted(zip(order, written, strict=True), key=lambda pair: pair[0])]
+    reserved = reserve_ids(connection, count=len(requests))
+    for request, job_id in zip(requests, reserved.ids, strict=True):
+        request.job = _pin(request.job, job_id, reserved.now)
+    _in_halves(connection, sorted(requests, key=_sort_key), write)
 
 
 @contextmanager
@@ -88,33 +90,34 @@ def await_keys(
 
 
 def _in_halves(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
-) -> list[EnqueuedJob]:
-    middle = len(jobs) // 2
-    return [
-        one
-        for half in (jobs[:middle], jobs[middle:])
-        for one in _try(connection, half, attempt) or _in_halves(connection, half, attempt)
-    ]
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
+) -> None:
+    middle = len(requests) // 2
+    for half in (requests[:middle], requests[middle:]):
+        if not _try(connection, half, write):
+            _in_halves(connection, half, write)
 
 
 def _try(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
-) -> list[EnqueuedJob] | None:
-    """Return the handles, or None if the jobs have to be split. One job is never split."""
-    if len(jobs) > INSERT_AT_MOST:
-        return None
-    is_single = len(jobs) == 1
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], write: Writer
+) -> bool:
+    """Return whether the requests were resolved. If not, split them. One is never split."""
+    if len(requests) > INSERT_AT_MOST:
+        return False
+    is_single = len(requests) == 1
     # A single plain insert that fails has taken nothing.
-    needs_savepoint = not is_single or jobs[0].key_policy is not None
+    needs_savepoint = not is_single or requests[0].job.key_policy is not None
     for _ in range(_TRIES):
         try:
             with open_transaction(connection) if needs_savepoint else nullcontext():
-                return attempt(connection, jobs)
+                write(connection, requests)
+                return True
         except ContendedKeyError:
+            # The results may name rows that have just been rolled back.
+            reopen(requests)
             if not is_single:
-                return None
-    (job,) = jobs
+                return False
+    job = requests[0].job
     raise EnqueueError(
         f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but the job "
         "that holds it could not be found. Either jobs with this key start and finish very "
@@ -122,8 +125,9 @@ def _try(
     )
 
 
-def _sort_key(job: NewJob) -> tuple[int, str, bool, str]:
+def _sort_key(request: EnqueueRequest) -> tuple[int, str, bool, str]:
     """Return the statements' sort key. Code points sort the same way as UTF-8 bytes."""
+    job = request.job
     key = job.idempotency_key
     return (job.tenant_id, job.job_name, key is None, key or "")
 

@@ -27,11 +27,11 @@ from ...definitions.registry import registry
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import OwnJob, find_duplicates, match_keys, read_own_jobs
+from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_absorbed
-from ..handles.enqueued import EnqueuedJob, handle_of
 from ..options import EnqueueOptions
 from .claimed_arguments import has_other_arguments
-from .former_names import aliases_of, with_aliases
+from .former_names import aliases_of, under_all_names
 from .origins import Origin, find_origin, own_caller
 
 
@@ -75,26 +75,23 @@ def _may_loop(job: NewJob, definition: JobDefinition) -> bool:
     return job.key_policy.if_started != "raise" and job.may_create
 
 
-def resolve_own_keys(
-    connection: BaseDatabaseWrapper, jobs: list[NewJob]
-) -> tuple[list[NewJob], dict[int, EnqueuedJob]]:
-    """Return the jobs to write, and by index the running jobs that stand in for the others."""
-    if (caller := running_job()) is None or (definition := registry.peek(caller.name)) is None:
-        return jobs, {}
+def resolve_own_keys(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Turn each request with the running job's key into its next run, or give it that job."""
+    caller = running_job()
+    if caller is None:
+        return
+    definition = registry.peek(caller.name)
+    if definition is None:
+        return
     contexts = {context.id: context for context in _running_with(caller)}
-    own_jobs = _find_own_jobs(connection, jobs, definition, list(contexts))
-    to_write = []
-    absorbed = {}
-    for index, job in enumerate(jobs):
-        if (own := own_jobs.get(index)) is None:
-            to_write.append(job)
-        elif next_run := _as_next_run(job, own, contexts[own.id], definition):
-            to_write.append(next_run)
-            if next_run.key_policy:
-                rerun_state(caller).replaced_ids.add(own.id)
-        else:
-            absorbed[index] = handle_of(own.id, job, "found")
-    return to_write, absorbed
+    for request, own in _find_own_jobs(connection, requests, definition, list(contexts)).items():
+        next_run = _as_next_run(request.job, own, contexts[own.id], definition)
+        if next_run is None:
+            request.resolve(own.id, "found")
+            continue
+        request.job = next_run
+        if next_run.key_policy:
+            rerun_state(caller).replaced_ids.add(own.id)
 
 
 def _running_with(caller: JobContext) -> Sequence[JobContext]:
@@ -102,22 +99,25 @@ def _running_with(caller: JobContext) -> Sequence[JobContext]:
 
 
 def _find_own_jobs(
-    connection: BaseDatabaseWrapper, jobs: list[NewJob], definition: JobDefinition, ids: list[int]
-) -> dict[int, OwnJob]:
-    """Return which of the running jobs ``ids`` each job would follow, by index."""
-    candidates = with_aliases(
-        (index, job)
-        for index, job in enumerate(jobs)
-        if job.job_name == definition.name and _may_add_run(job)
+    connection: BaseDatabaseWrapper,
+    requests: Sequence[EnqueueRequest],
+    definition: JobDefinition,
+    ids: list[int],
+) -> dict[EnqueueRequest, OwnJob]:
+    """Return which of the running jobs ``ids`` each request would follow, in the same order."""
+    lookups = under_all_names(
+        request
+        for request in requests
+        if request.job.job_name == definition.name and _may_add_run(request.job)
     )
-    if not candidates:
+    if not lookups:
         return {}
-    matches = match_keys(connection, [job for _, job in candidates], ids)
+    matches = match_keys(connection, [lookup.job for lookup in lookups], ids)
     rows = read_own_jobs(connection, set(matches.values())) if matches else {}
     return {
-        index: rows[matches[position]]
-        for position, (index, _) in enumerate(candidates, 1)
-        if matches.get(position) in rows
+        at_position(lookups, position).request: rows[job_id]
+        for position, job_id in sorted(matches.items())
+        if job_id in rows
     }
 
 

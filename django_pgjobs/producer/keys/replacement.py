@@ -1,7 +1,7 @@
 """Replace: a job that has not started gets the arguments of a new one with the same key.
 
 The existing jobs with that key are its duplicates. They are read, locked and read again. If they
-changed in between, the attempt starts over, so a job is never inserted beside a waiting duplicate.
+changed in between, the write starts over, so a job is never inserted beside a waiting duplicate.
 
 The jobs that have the new arguments supersede the other duplicates. A running one is never locked,
 because it could not finish until the caller commits. It keeps the key in the unique index.
@@ -16,7 +16,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
@@ -42,9 +42,10 @@ from ...store.replacement import (
     supersede_jobs,
     wait_for_duplicates,
 )
+from ..enqueue_requests import EnqueueRequest, at_position, jobs_of
 from ..gates.after_commit import unblock_after_commit
 from ..handles.enqueued import EnqueuedJob, handle_of
-from ..inserting import insert_jobs, sharing
+from ..inserting import insert_or_find, sharing
 from ..waking import wake_queues
 from .duplicates import (
     adds,
@@ -60,8 +61,8 @@ from .duplicates import (
     waiting,
     yields_to,
 )
-from .former_names import aliases_of, with_aliases
-from .key_order import ContendedKeyError, await_keys, giving_way, in_key_order
+from .former_names import aliases_of, under_all_names
+from .key_order import ContendedKeyError, Writer, await_keys, giving_way
 from .succession import take_over
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
@@ -74,24 +75,21 @@ _PAUSE: Final = 0.01
 #: Tries to move a key after the commit, while its jobs are locked.
 _TRIES: Final = 10
 
-Duplicates = Mapping[int, Sequence[Duplicate]]
-
-#: A request, and the jobs that have its arguments.
-Latest = tuple[NewJob, list[JobId]]
+Duplicates = Mapping[EnqueueRequest, Sequence[Duplicate]]
 
 
-def enqueue_or_replace(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    """Insert jobs, or replace the duplicates of those that have a key policy.
+@dataclass(slots=True)
+class _Latest:
+    """The record of a key: its latest job, and the other jobs that got the same arguments."""
 
-    Needs an open transaction. The jobs that replace must have distinct keys.
+    job: NewJob
+    id: JobId
+    peer_ids: list[JobId]
 
-    Raises:
-        JobAlreadyStarted: a duplicate has started, and the caller asked for this error.
-    """
-    attempt = partial(_attempt, search=_DuplicateSearch(connection), contended=set())
-    return in_key_order(connection, jobs, attempt)
+
+def replacing_writer(connection: BaseDatabaseWrapper) -> Writer:
+    """Return the writer for one enqueue. It remembers what its earlier tries have seen."""
+    return partial(_insert_or_replace, search=_DuplicateSearch(connection), contended=set())
 
 
 def check_snapshot(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
@@ -109,7 +107,8 @@ def _probe(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], slots: list[
         with giving_way(connection):
             await_keys(connection, partial(probe_sharers, slots=slots), jobs)
         return
-    if middle := len(jobs) // 2:
+    if len(jobs) > 1:
+        middle = len(jobs) // 2
         _probe(connection, jobs[:middle], slots)
         _probe(connection, jobs[middle:], slots)
     else:
@@ -127,97 +126,150 @@ class _DuplicateSearch:
         self._connection = connection
         self._seen: defaultdict[str, set[JobId]] = defaultdict(set)
 
-    def find(self, jobs: Mapping[int, NewJob]) -> Duplicates:
-        """Return the duplicates of the jobs that have some, by index."""
-        found = self._unfinished(list(jobs.values()))
-        indexes, duplicates = list(jobs), defaultdict(list)
-        for other in sorted(
-            found + self._finished(list(jobs.values()), found), key=attrgetter("id")
-        ):
-            duplicates[indexes[other.position - 1]].append(other)
-        return {index: self._mark_followers(some) for index, some in duplicates.items()}
+    def find(self, requests: Sequence[EnqueueRequest]) -> Duplicates:
+        """Return the duplicates of the requests that have some, oldest first."""
+        unfinished = self._unfinished(requests)
+        finished = self._finished(jobs_of(requests), unfinished)
+        duplicates = defaultdict(list)
+        for other in sorted(unfinished + finished, key=attrgetter("id")):
+            duplicates[at_position(requests, other.position)].append(other)
+        return {request: self._mark_followers(others) for request, others in duplicates.items()}
 
-    def _unfinished(self, jobs: Sequence[NewJob]) -> list[Duplicate]:
-        running, named, found = running_job(), with_aliases(enumerate(jobs)), []
+    def _unfinished(self, requests: Sequence[EnqueueRequest]) -> list[Duplicate]:
+        running = running_job()
+        lookups = under_all_names(requests)
+        positions = {request: position for position, request in enumerate(requests, 1)}
+        found = []
         for other in find_duplicates(
             self._connection,
-            [job for _, job in named],
+            [lookup.job for lookup in lookups],
             starts_within=STARTS_WITHIN,
             own_id=running.id if running else None,
         ):
-            index, job = named[other.position - 1]
+            match = at_position(lookups, other.position)
             # An entry in the unique index under a former name isn't in the new job's way.
-            holds_key = other.holds_key and job is jobs[index]
-            found.append(replace(other, position=index + 1, holds_key=holds_key))
+            holds_key = other.holds_key and match.job is match.request.job
+            found.append(replace(other, position=positions[match.request], holds_key=holds_key))
         return found
 
-    def _mark_followers(self, some: list[Duplicate]) -> list[Duplicate]:
-        ids, others = [one.id for one in waiting(some)], [one.id for one in under_way(some)]
-        followers = find_followers(self._connection, ids, others) if ids and others else []
-        return [replace(one, state="following") if one.id in followers else one for one in some]
+    def _mark_followers(self, duplicates: list[Duplicate]) -> list[Duplicate]:
+        waiting_ids = [other.id for other in waiting(duplicates)]
+        started_ids = [other.id for other in under_way(duplicates)]
+        if not (waiting_ids and started_ids):
+            return duplicates
+        followers = find_followers(self._connection, waiting_ids, started_ids)
+        return [
+            replace(other, state="following") if other.id in followers else other
+            for other in duplicates
+        ]
 
     def _finished(self, jobs: Sequence[NewJob], found: Sequence[Duplicate]) -> list[Duplicate]:
         seen = [self._seen[key_gate(job)] for job in jobs]
         for other in found:
-            seen[other.position - 1].add(other.id)
+            at_position(seen, other.position).add(other.id)
         positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
         gone = positions.keys() - {other.id for other in found}
         ended = find_started(self._connection, gone) if gone else []
         return [Duplicate(positions[job_id], job_id, "finished") for job_id in ended]
 
 
-def _attempt(
+def _insert_or_replace(
     connection: BaseDatabaseWrapper,
-    jobs: Sequence[NewJob],
+    requests: Sequence[EnqueueRequest],
     search: _DuplicateSearch,
     contended: set[str],
-) -> list[EnqueuedJob]:
-    # With several jobs, only inserts wait for other transactions, and they do so in key order.
-    duplicates = _find_settled(search, jobs)
-    free = {i: job for i, job in enumerate(jobs) if takes_free_key(job, duplicates.get(i, ()))}
-    taken = {index: some for index, some in duplicates.items() if are_relevant(some)}
-    taken |= {i: () for i, job in enumerate(jobs) if not (job.may_create or i in taken)}
-    replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
-    unlocked = [index for index in taken if not holders(to_change(jobs[index], taken[index]))]
+) -> None:
+    """Insert jobs, or replace the duplicates of those that have a key policy.
+
+    Needs an open transaction. The jobs that replace must have distinct keys. With several jobs,
+    only inserts wait for other transactions, and they do so in key order.
+
+    Raises:
+        JobAlreadyStarted: a duplicate has started, and the caller asked for this error.
+    """
+    is_single = len(requests) == 1
+    replacing = [request for request in requests if request.job.key_policy]
+    duplicates = _find_settled(search, replacing, may_wait=is_single)
+    free = [
+        request for request in requests if takes_free_key(request.job, duplicates.get(request, ()))
+    ]
+    taken = {request: others for request, others in duplicates.items() if are_relevant(others)}
+    for request in requests:
+        if not request.job.may_create:
+            taken.setdefault(request, ())
+
+    _await_open_writes(connection, replacing, set(free), taken, contended)
+    insert_or_find(connection, free)
+    _confirm_inserted(free, duplicates)
+    if not replacing:
+        return
+
+    _lock(connection, taken, may_wait=is_single)
+    new = [_latest(request, taken.get(request, ())) for request in free if request.job.key_policy]
+    _record_new(connection, new, contended)
+    own_ids = {request.handle.id for request in free if request.handle.created}
+    if _states(search.find(replacing), own_ids) != _states(duplicates, own_ids):
+        raise ContendedKeyError
+
+    _resolve(connection, taken)
+    _become_latest(connection, taken, set(free), may_wait=is_single)
+
+
+def _await_open_writes(
+    connection: BaseDatabaseWrapper,
+    replacing: Sequence[EnqueueRequest],
+    free: set[EnqueueRequest],
+    taken: Duplicates,
+    contended: set[str],
+) -> None:
+    """Wait for the transactions that may be adding a duplicate that this one can't see yet."""
     # No open replace has added a job beside a holder that is still waiting. For a free key that is
     # rare enough to find out when its record is written.
     unsure = [
-        job
-        for index, job in replacing.items()
-        if not holders(waiting(taken.get(index, ())))
-        and (index not in free or key_gate(job) in contended)
+        request.job
+        for request in replacing
+        if not holders(waiting(taken.get(request, ())))
+        and (request not in free or key_gate(request.job) in contended)
     ]
     await_keys(connection, _lock_keys, unsure)
-    await_keys(connection, enqueue_jobs, [jobs[index] for index in unlocked])
-    found = _insert(connection, free, duplicates)
-    if replacing:
-        _lock(connection, jobs, taken)
-        new = [_latest(free[i], found[i], taken.get(i, ())) for i in free if i in replacing]
-        _record_new(connection, new, contended)
-        own = {one.id for one in found.values() if one.created}
-        if _states(search.find(replacing), own) != _states(duplicates, own):
-            raise ContendedKeyError
-        found |= _resolve(connection, jobs, taken)
-        if latest := [i for i in taken if i not in free and supersedes(jobs[i], taken[i])]:
-            with giving_way(connection) if len(jobs) > 1 else nullcontext():
-                _record(connection, [_latest(jobs[i], found[i], taken[i]) for i in latest])
-        for index, some in taken.items():
-            if supersedes(jobs[index], some):
-                take_over(connection, found[index], some)
-    return [found[index] for index in range(len(jobs))]
+    unlocked = [
+        request.job
+        for request, others in taken.items()
+        if not holders(to_change(request.job, others))
+    ]
+    await_keys(connection, enqueue_jobs, unlocked)
+
+
+def _become_latest(
+    connection: BaseDatabaseWrapper,
+    taken: Duplicates,
+    recorded: set[EnqueueRequest],
+    *,
+    may_wait: bool,
+) -> None:
+    """Record the jobs that supersede their duplicates, and let them take over from those."""
+    superseding = [request for request in taken if supersedes(request.job, taken[request])]
+    records = [
+        _latest(request, taken[request]) for request in superseding if request not in recorded
+    ]
+    if records:
+        with nullcontext() if may_wait else giving_way(connection):
+            _record(connection, records)
+    for request in superseding:
+        take_over(connection, request.handle, taken[request])
 
 
 def _record_new(
-    connection: BaseDatabaseWrapper, jobs: Sequence[Latest], contended: set[str]
+    connection: BaseDatabaseWrapper, records: Sequence[_Latest], contended: set[str]
 ) -> None:
-    """Record jobs that took free keys as the latest, or have the next attempt wait for that."""
-    if not jobs:
+    """Record jobs that took free keys as the latest, or have the next try wait for that."""
+    if not records:
         return
     try:
         with giving_way(connection):
-            _record(connection, jobs)
+            _record(connection, records)
     except ContendedKeyError:
-        contended.update(key_gate(job) for job, _ in jobs)
+        contended.update(key_gate(record.job) for record in records)
         raise
 
 
@@ -225,103 +277,126 @@ def change_jobs(connection: BaseDatabaseWrapper, changes: Mapping[JobId, NewJob]
     """Give new arguments to jobs that the caller has locked."""
     changed = replace_jobs(connection, changes)
     # Claims and unblocking skip these rows while they are locked, so repeat both after the commit.
-    wake_queues(connection, Counter(one.queue_name for one in changed if one.queue_name))
-    unblock_after_commit(gate for one in changed for gate in one.gates)
+    wake_queues(connection, Counter(row.queue_name for row in changed if row.queue_name))
+    unblock_after_commit(gate for row in changed for gate in row.gates)
 
 
-def _find_settled(search: _DuplicateSearch, jobs: Sequence[NewJob]) -> Duplicates:
-    """Return the replacing jobs' duplicates, once it is known whether they have started."""
-    replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
-    while replacing:
-        duplicates = search.find(replacing)
-        if not any(one.state == "claimed" for some in duplicates.values() for one in some):
+def _find_settled(
+    search: _DuplicateSearch, requests: Sequence[EnqueueRequest], *, may_wait: bool
+) -> Duplicates:
+    """Return the requests' duplicates, once it is known whether they have started."""
+    if not requests:
+        return {}
+    while True:
+        duplicates = search.find(requests)
+        states = {other.state for others in duplicates.values() for other in others}
+        if "claimed" not in states:
             return duplicates
-        if len(jobs) > 1:
+        if not may_wait:
             # With busy workers, there may never be a moment when none of many jobs is claimed.
             raise ContendedKeyError
         time.sleep(_PAUSE)
-    return {}
 
 
-def _latest(job: NewJob, enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> Latest:
-    return job, [enqueued.id, *(one.id for one in unstarted(duplicates) if one.id != enqueued.id)]
+def _latest(request: EnqueueRequest, duplicates: Sequence[Duplicate]) -> _Latest:
+    job_id = request.handle.id
+    peer_ids = [other.id for other in unstarted(duplicates) if other.id != job_id]
+    return _Latest(request.job, job_id, peer_ids)
 
 
-def _record(connection: BaseDatabaseWrapper, jobs: Sequence[Latest]) -> None:
-    named = [(one, ids[0]) for job, ids in jobs for one in (job, *aliases_of(job))]
-    peers = {ids[0]: ids[1:] for _, ids in jobs}
-    keep_latest(connection, [job for job, _ in named], [job_id for _, job_id in named], peers)
+def _record(connection: BaseDatabaseWrapper, records: Sequence[_Latest]) -> None:
+    jobs = []
+    ids = []
+    for record in records:
+        for job in (record.job, *aliases_of(record.job)):
+            jobs.append(job)
+            ids.append(record.id)
+    keep_latest(connection, jobs, ids, {record.id: record.peer_ids for record in records})
 
 
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
     """Keep other calls of replace out, by writing the record that each of them writes."""
-    _record(connection, [(job, [JobId(0)]) for job in jobs])
+    _record(connection, [_Latest(job, JobId(0), peer_ids=[]) for job in jobs])
 
 
-def _insert(
-    connection: BaseDatabaseWrapper, jobs: Mapping[int, NewJob], duplicates: Duplicates
-) -> dict[int, EnqueuedJob]:
-    written = insert_jobs(connection, list(jobs.values()))
-    found = dict(zip(jobs, written, strict=True))
-    if any(jobs[index].key_policy and not one.created for index, one in found.items()):
-        raise ContendedKeyError
-    added = [index for index in jobs if started(duplicates.get(index, ()))]
-    return found | {index: handle_of(found[index].id, jobs[index], "added") for index in added}
+def _confirm_inserted(requests: Sequence[EnqueueRequest], duplicates: Duplicates) -> None:
+    """Start over if a replace has lost its key. Mark the jobs that follow a started one."""
+    for request in requests:
+        if request.job.key_policy and not request.handle.created:
+            raise ContendedKeyError
+        if started(duplicates.get(request, ())):
+            request.resolve(request.handle.id, "added")
 
 
-def _lock(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: Duplicates) -> None:
+def _lock(connection: BaseDatabaseWrapper, duplicates: Duplicates, *, may_wait: bool) -> None:
     """Lock the duplicates that are going to change."""
     ids = [
-        other.id for index, some in duplicates.items() for other in to_change(jobs[index], some)
+        other.id
+        for request, others in duplicates.items()
+        for other in to_change(request.job, others)
     ]
-    lock = wait_for_duplicates if len(jobs) == 1 else lock_duplicates
+    lock = wait_for_duplicates if may_wait else lock_duplicates
     if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
     # Without a lock on the holder, adding a job may have to wait, which only a single key may do.
-    for index, some in duplicates.items():
-        if holders(some) and adds(jobs[index], some) and not holders(to_change(jobs[index], some)):
-            if len(jobs) > 1:
+    for request, others in duplicates.items():
+        job = request.job
+        if holders(others) and adds(job, others) and not holders(to_change(job, others)):
+            if not may_wait:
                 raise ContendedKeyError
-            _lock_keys(connection, jobs)
+            _lock_keys(connection, [job])
 
 
-def _resolve(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: Duplicates
-) -> dict[int, EnqueuedJob]:
+def _resolve(connection: BaseDatabaseWrapper, duplicates: Duplicates) -> None:
     """Replace the unstarted duplicates, and apply ``if_started`` to those that have started."""
-    found: dict[int, EnqueuedJob] = {}
     changes: dict[JobId, NewJob] = {}
-    added: dict[int, NewJob] = {}
+    to_add: list[EnqueueRequest] = []
     outdated: list[Duplicate] = []
     running: list[JobId] = []
-    for index, some in duplicates.items():
-        job = jobs[index]
-        if (blockers := yields_to(job, some)) or not (job.may_create or unstarted(some)):
-            found[index] = _leave_alone(job, blockers)
+    for request, others in duplicates.items():
+        job = request.job
+        blockers = yields_to(job, others)
+        if blockers or not (job.may_create or unstarted(others)):
+            request.result = _leave_alone(job, blockers)
             continue
-        changes |= {other.id: job for other in unstarted(some)}
-        outdated += [other for other in to_change(job, some) if other.id not in changes]
-        running += [one.id for one in some if one.state == "running" and supersedes(job, some)]
-        if not adds(job, some):
-            replaced = waiting(some) or unstarted(some)
-            found[index] = handle_of(replaced[0].id, job, "replaced")
-        else:
-            is_held = any(other.state in {"running", "following"} for other in holders(some))
-            added[index] = sharing(job) if is_held else job
+        changes |= {other.id: job for other in unstarted(others)}
+        outdated += [other for other in to_change(job, others) if other.id not in changes]
+        if supersedes(job, others):
+            running += [other.id for other in others if other.state == "running"]
+        if not adds(job, others):
+            replaced = waiting(others) or unstarted(others)
+            request.resolve(replaced[0].id, "replaced")
+        elif holders(others):
+            # The jobs whose keys were free have been inserted already.
+            to_add.append(request)
     if changes:
         change_jobs(connection, changes)
     _supersede(connection, outdated)
-    # The jobs whose keys were free have been inserted already.
-    left = {index: job for index, job in added.items() if holders(duplicates[index])}
-    found |= _insert(connection, left, duplicates)
-    for job in added.values():
-        if job.shared_key:
-            _take_key_after_commit(connection, job)
+    _add_beside_holders(connection, to_add, duplicates)
     if running:
         transaction.on_commit(
             lambda: mark_superseded(connection, running), using=connection.alias, robust=True
         )
-    return found
+
+
+def _add_beside_holders(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], duplicates: Duplicates
+) -> None:
+    """Insert jobs whose keys were taken. A holder that keeps its key shares it until commit."""
+    # Separate requests, because a retry after a rollback needs the jobs with their keys.
+    additions = {}
+    for request in requests:
+        is_held = any(
+            other.state in {"running", "following"} for other in holders(duplicates[request])
+        )
+        additions[request] = EnqueueRequest(sharing(request.job) if is_held else request.job)
+    insert_or_find(connection, list(additions.values()))
+    for request, addition in additions.items():
+        request.result = addition.handle
+    _confirm_inserted(requests, duplicates)
+    for job in jobs_of(additions.values()):
+        if job.shared_key:
+            _take_key_after_commit(connection, job)
 
 
 def _supersede(connection: BaseDatabaseWrapper, locked: Sequence[Duplicate]) -> None:
@@ -349,7 +424,10 @@ def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None
                 ids = [other.id for other in find() if other.holds_key or other.is_latest]
                 if len(lock_duplicates(connection, ids)) == len(ids):
                     locked = [other for other in find() if other.id in ids]
-                    for latest in (one for one in locked if one.is_latest and not one.holds_key):
+                    keyless = [
+                        other for other in locked if other.is_latest and not other.holds_key
+                    ]
+                    for latest in keyless:
                         _supersede(connection, holders(locked))
                         # The row is locked, but the index comes first in the order of locks.
                         with giving_way(connection):
@@ -374,5 +452,5 @@ def _leave_alone(job: NewJob, blockers: Sequence[Duplicate]) -> EnqueuedJob:
 
 
 def _states(duplicates: Duplicates, own: set[JobId]) -> set[tuple[JobId, str, bool]]:
-    others = [other for some in duplicates.values() for other in some if other.id not in own]
+    others = [other for found in duplicates.values() for other in found if other.id not in own]
     return {(other.id, other.state, other.holds_key) for other in others}

@@ -33,20 +33,29 @@ from .key_order import ContendedKeyError
 #: How far to follow a job whose successors have been superseded in turn.
 _SUCCESSORS_AT_MOST: Final = 1_000
 
+#: Dependencies, by the ids of the job and its parent.
+_Edges = dict[tuple[JobId, int], Dependency]
+
 
 def take_over(
     connection: BaseDatabaseWrapper, successor: EnqueuedJob, duplicates: Sequence[Duplicate]
 ) -> None:
     """Stop the work of the started duplicates, and give their parents to a job that was added."""
-    old = [one.id for one in started(duplicates)]
-    if (caller := running_job()) is not None and caller.id in old:
+    old = [duplicate.id for duplicate in started(duplicates)]
+    caller = running_job()
+    if caller is not None and caller.id in old:
         caller._has_replaced_itself = True  # noqa: SLF001
     if not (old and get_settings().full_replace) or _is_called_by(old):
         return
     _cancel_children(connection, old, successor.id)
-    if successor.created and (parents := set(list_parent_ids(connection, old))):
+    if not successor.created:
+        return
+    parents = set(list_parent_ids(connection, old))
+    if parents:
         # A parent that waits for an old job is going to wait for the new one.
-        unfinished = [one.id for one in started(duplicates) if one.state != "finished"]
+        unfinished = [
+            duplicate.id for duplicate in started(duplicates) if duplicate.state != "finished"
+        ]
         parents -= set(find_followers(connection, parents, [*unfinished, successor.id]))
         unblock_after_commit(inherit_parents(connection, successor.id, old, parents))
 
@@ -63,7 +72,8 @@ def disown_cancelled(
     """
     if not (holders and get_settings().full_replace):
         return []
-    if ids := list(check_children(connection, holders)):
+    ids = list(check_children(connection, holders))
+    if ids:
         lock = wait_for_duplicates if may_wait else lock_duplicates
         if len(lock(connection, ids)) < len(ids):
             raise ContendedKeyError
@@ -81,34 +91,49 @@ def follow_successors(
     """
     if not get_settings().full_replace:
         return wanted
-    edges = {(job_id, one.parent_id): one for job_id, one in wanted}
-    ids = {one.parent_id for _, one in wanted if not one.is_batch}
+    edges: _Edges = {(job_id, dependency.parent_id): dependency for job_id, dependency in wanted}
+    parent_ids = {dependency.parent_id for _, dependency in wanted if not dependency.is_batch}
     for _ in range(_SUCCESSORS_AT_MOST):
-        if not (ids and (cancelled := find_cancelled(connection, ids))):
+        if not parent_ids:
+            break
+        cancelled = find_cancelled(connection, parent_ids)
+        if not cancelled:
             break
         successors = find_successors(connection, cancelled)
         # A job can wait only for older ones.
-        moves = [edge for edge in edges if successors.get(edge[1], edge[0]) < edge[0]]
-        moved = [
-            (edge[0], replace(edges.pop(edge), parent_id=successors[edge[1]])) for edge in moves
+        outdated = [
+            (job_id, parent_id)
+            for job_id, parent_id in edges
+            if parent_id in successors and successors[parent_id] < job_id
         ]
-        for job_id, one in moved:
-            known = edges.get((job_id, one.parent_id), one)
-            if {known.wants, one.wants} == {"success", "failure"}:
-                raise InvalidOption(
-                    f"A job can't wait for job {one.parent_id} both to succeed and to fail. That "
-                    "job has superseded another of the parents, so pass only one of them."
-                )
-            edges[job_id, one.parent_id] = known.stricter(one)
-        ids = {one.parent_id for _, one in moved}
-    return [(job_id, one) for (job_id, _), one in edges.items()]
+        moved = []
+        for job_id, parent_id in outdated:
+            dependency = edges.pop((job_id, parent_id))
+            moved.append((job_id, replace(dependency, parent_id=successors[parent_id])))
+        for job_id, dependency in moved:
+            _add_edge(edges, job_id, dependency)
+        parent_ids = {dependency.parent_id for _, dependency in moved}
+    return [(job_id, dependency) for (job_id, _), dependency in edges.items()]
+
+
+def _add_edge(edges: _Edges, job_id: JobId, dependency: Dependency) -> None:
+    """Add a dependency. If the job has that parent already, the stricter condition applies."""
+    parent_id = dependency.parent_id
+    known = edges.get((job_id, parent_id), dependency)
+    if {known.wants, dependency.wants} == {"success", "failure"}:
+        raise InvalidOption(
+            f"A job can't wait for job {parent_id} both to succeed and to fail. That "
+            "job has superseded another of the parents, so pass only one of them."
+        )
+    edges[job_id, parent_id] = known.stricter(dependency)
 
 
 def _is_called_by(ids: Sequence[JobId]) -> bool:
     """Return whether the caller is one of these jobs or their children, and so continues them."""
     if (caller := running_job()) is None:
         return False
-    return not {caller.id, *map(int, claimed_meta(caller).get("workflows", ()))}.isdisjoint(ids)
+    workflow_ids = [int(job_id) for job_id in claimed_meta(caller).get("workflows", ())]
+    return any(job_id in ids for job_id in (caller.id, *workflow_ids))
 
 
 def _cancel_children(

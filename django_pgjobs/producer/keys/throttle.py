@@ -12,10 +12,11 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ...store.enqueue import NewJob
 from ...store.execute import JobId
 from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
+from ..enqueue_requests import EnqueueRequest, at_position, jobs_of, unresolved
 from ..guards.skipped_runs import warn_if_run_skipped
-from ..handles.enqueued import EnqueuedJob, handle_of
-from ..inserting import insert_jobs
-from .former_names import find_renamed
+from ..handles.enqueued import EnqueuedJob
+from ..inserting import insert_or_find
+from .former_names import resolve_renamed
 from .key_order import ContendedKeyError, in_key_order
 from .succession import disown_cancelled
 
@@ -26,26 +27,39 @@ _MARGIN: Final = timedelta(days=1)
 RESERVED: Final = JobId(0)
 
 
-def enqueue_throttled(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    """Insert the jobs whose keys are free, and return the holders of the other keys.
+def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Insert the jobs whose keys are free, and give the rest the holders of their keys.
 
-    Needs an open transaction. The keys of ``jobs`` must be distinct.
+    Needs an open transaction. The requests' keys must be distinct.
     """
-    holders = find_renamed(connection, dict(enumerate(jobs)))
-    found = {index: handle_of(job_id, jobs[index], "found") for index, job_id in holders.items()}
-    left = {index: job for index, job in enumerate(jobs) if index not in found}
-    written = in_key_order(connection, list(left.values()), partial(_attempt, released=[RESERVED]))
-    found.update(zip(left, written, strict=True))
-    return [found[index] for index in range(len(jobs))]
+    resolve_renamed(connection, requests)
+    in_key_order(connection, unresolved(requests), partial(_write, released=[RESERVED]))
 
 
-def _attempt(
+def _write(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest], released: list[JobId]
+) -> None:
+    jobs = jobs_of(requests)
+    holders = _take_keys(connection, jobs, released)
+    warn_if_run_skipped(jobs, holders)
+    for holder in holders:
+        if holder.job_id is not None:
+            request = at_position(requests, holder.position)
+            request.result = EnqueuedJob(holder.job_id, request.job.job_name, created=False)
+    for request in unresolved(requests):
+        if request.job.is_reservation:
+            request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
+    if free := unresolved(requests):
+        insert_or_find(connection, free)
+        keep_keys(connection, jobs_of(free), [request.handle.id for request in free])
+
+
+def _take_keys(
     connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
-) -> list[EnqueuedJob]:
+) -> Sequence[KeyHolder]:
+    """Take the free keys. Add the holders that no longer count to ``released``, for a retry."""
     holders = take_keys(connection, jobs, released=released)
-    ids = [one.job_id for one in holders if one.job_id]
+    ids = [holder.job_id for holder in holders if holder.job_id]
     if disowned := disown_cancelled(connection, ids, may_wait=len(jobs) == 1):
         if len(jobs) > 1:
             raise ContendedKeyError
@@ -55,26 +69,14 @@ def _attempt(
     released += gone
     if gone or len(holders) < len(jobs):
         raise ContendedKeyError
-    warn_if_run_skipped(jobs, holders)
-    found = {
-        one.position - 1: EnqueuedJob(one.job_id, jobs[one.position - 1].job_name, created=False)
-        for one in holders
-        if one.job_id is not None
-    }
-    for index, job in enumerate(jobs):
-        if job.is_reservation:
-            found.setdefault(index, EnqueuedJob(RESERVED, job.job_name, created=False))
-    if free := {index: job for index, job in enumerate(jobs) if index not in found}:
-        rows = list(free.values())
-        written = insert_jobs(connection, rows)
-        keep_keys(connection, rows, [one.id for one in written])
-        found.update(zip(free, written, strict=True))
-    return [found[index] for index in range(len(jobs))]
+    return holders
 
 
 def _released(connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]) -> list[JobId]:
     """Return the finished jobs that did not succeed, or are no longer in the history."""
-    finished = {one.job_id: one.taken_at for one in holders if one.job_id and one.taken_at}
+    finished = {
+        holder.job_id: holder.taken_at for holder in holders if holder.job_id and holder.taken_at
+    }
     if not finished:
         return []
     succeeded = find_successes(connection, [*finished], since=min(finished.values()) - _MARGIN)

@@ -15,14 +15,14 @@ from ...definitions.gates.keys import shortened
 from ...exceptions import InvalidOption
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.gates.dependencies import Dependency
+from ..enqueue_requests import EnqueueRequest, jobs_of
 from ..guards.unapplied import warn_if_kept, warn_unapplied
-from ..handles.enqueued import EnqueuedJob, handle_of
-from ..inserting import insert_jobs, rely_on_existing
+from ..inserting import insert_or_find, rely_on_existing
 from ..meta import meta_with_order
 from ..options import EnqueueOptions
 from .debounce import enqueue_debounced
-from .key_order import Attempt, in_key_order
-from .replacement import check_snapshot, enqueue_or_replace
+from .key_order import in_key_order
+from .replacement import check_snapshot, replacing_writer
 from .throttle import enqueue_throttled
 
 logger = logging.getLogger("django_pgjobs")
@@ -96,7 +96,8 @@ def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> Ne
     if job.is_debounced and "idempotency_key" in (job.given or ()):
         warn_unapplied(job.job_name, "idempotency_key", "A debounced callback is always written.")
     callback = replace(job, dependencies=(*job.dependencies, batch))
-    callback.may_be_next_run = callback.may_repeat_caller = False
+    callback.may_be_next_run = False
+    callback.may_repeat_caller = False
     if job.idempotency_key:
         members = [replace(batch, parent_id=member_id) for member_id in member_ids]
         _key_by_parents(callback, [*job.dependencies, *(members or [batch])])
@@ -109,7 +110,8 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
     Any other job might run too early for it, or be cancelled by a parent that it doesn't have.
     """
     if job.is_debounced:
-        job.idempotency_key = job.key_policy = None
+        job.idempotency_key = None
+        job.key_policy = None
         return
     if is_throttled(job, parents):
         return
@@ -119,7 +121,8 @@ def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
             "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
             job.job_name,
         )
-    job.shared_key, job.key_policy = job.shared_key or job.idempotency_key, None
+    job.shared_key = job.shared_key or job.idempotency_key
+    job.key_policy = None
     conditions = ",".join(sorted({f"{parent.wants}:{parent.parent_id}" for parent in parents}))
     job.idempotency_key = shortened(f"{job.shared_key} after {conditions}")
 
@@ -135,7 +138,7 @@ def is_correction(job: NewJob) -> bool:
     return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
 
 
-def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
     """Insert jobs, some of which have a key policy or share a key, in the open transaction.
 
     Every call takes the kinds of keys in the same order, and each kind in key order.
@@ -143,39 +146,47 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     Raises:
         EnqueueError: a key is taken but its holder was never found, or a job has already started.
     """
-    keys: list[Hashable] = [job.identity or index for index, job in enumerate(jobs)]
-    merged: dict[Hashable, NewJob] = {}
-    for key, job in zip(keys, jobs, strict=True):
-        merged[key] = _merge(merged[key], job) if key in merged else job
-    check_snapshot(connection, [job for job in merged.values() if is_correction(job)])
-    found: dict[Hashable, EnqueuedJob] = {}
-    for write in (_enqueue_dependents, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
-        some = {key: job for key, job in merged.items() if _writer_of(job) is write}
-        found.update(zip(some, write(connection, list(some.values())), strict=True))
-    ruled = {key: job for key, job in merged.items() if job.key_policy}
-    rely_on_existing(connection, [found[key] for key in ruled], list(ruled.values()))
-    first = {key: index for index, key in reversed(list(enumerate(keys)))}
-    handles = [
-        _handle(found[key], job, is_first=first[key] == index)
-        for index, (key, job) in enumerate(zip(keys, jobs, strict=True))
-    ]
-    warn_if_kept(connection, zip(jobs, handles, strict=True))
-    return handles
+    merged = _merge_by_key(requests)
+    distinct = list(dict.fromkeys(merged.values()))
+    check_snapshot(connection, [job for job in jobs_of(distinct) if is_correction(job)])
+
+    dependents = []
+    debounced = []
+    throttled = []
+    plain_or_replacing = []
+    for request in distinct:
+        if request.job.shared_key:
+            dependents.append(request)
+        elif request.job.is_debounced:
+            debounced.append(request)
+        elif is_throttled(request.job):
+            throttled.append(request)
+        else:
+            plain_or_replacing.append(request)
+
+    # Dependents come first, so that a job that replaces finds them.
+    in_key_order(connection, dependents, insert_or_find)
+    in_key_order(connection, plain_or_replacing, replacing_writer(connection))
+    enqueue_throttled(connection, throttled)
+    enqueue_debounced(connection, debounced)
+
+    rely_on_existing(connection, [request for request in distinct if request.job.key_policy])
+    _share_results(merged)
+    warn_if_kept(connection, requests)
 
 
-def _enqueue_dependents(
-    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
-) -> list[EnqueuedJob]:
-    return in_key_order(connection, jobs, insert_jobs)
-
-
-def _writer_of(job: NewJob) -> Attempt:
-    if job.shared_key:
-        # These come first, so that a job that replaces finds them.
-        return _enqueue_dependents
-    if job.is_debounced:
-        return enqueue_debounced
-    return enqueue_throttled if is_throttled(job) else enqueue_or_replace
+def _merge_by_key(requests: Sequence[EnqueueRequest]) -> dict[EnqueueRequest, EnqueueRequest]:
+    """Map each request to a new one, which has the effect of all requests with that key."""
+    by_key: dict[Hashable, EnqueueRequest] = {}
+    merged = {}
+    for request in requests:
+        key = request.job.identity or request
+        if key in by_key:
+            by_key[key].job = _merge(by_key[key].job, request.job)
+        else:
+            by_key[key] = EnqueueRequest(request.job)
+        merged[request] = by_key[key]
+    return merged
 
 
 def _merge(first: NewJob, later: NewJob) -> NewJob:
@@ -209,9 +220,17 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     )
 
 
-def _handle(merged: EnqueuedJob, job: NewJob, *, is_first: bool) -> EnqueuedJob:
-    """Return the handle of one of the jobs that were merged."""
-    if (is_first and merged.created) or merged.outcome == "missing":
-        return merged
-    replaces = job.key_policy and job.key_policy.replaces and merged.outcome != "found"
-    return handle_of(merged.id, job, "replaced" if replaces else "found")
+def _share_results(merged: dict[EnqueueRequest, EnqueueRequest]) -> None:
+    """Resolve the requests that were merged. Only the first with a key has created its job."""
+    seen: set[EnqueueRequest] = set()
+    for request, written in merged.items():
+        handle = written.handle
+        policy = request.job.key_policy
+        is_first = written not in seen
+        seen.add(written)
+        if (is_first and handle.created) or handle.outcome == "missing":
+            request.result = handle
+        elif policy and policy.replaces and handle.outcome != "found":
+            request.resolve(handle.id, "replaced")
+        else:
+            request.resolve(handle.id, "found")

@@ -9,7 +9,7 @@ from ..execute import Executor, fetch_rows, run
 
 
 @dataclass(frozen=True, slots=True)
-class Dependency:
+class ChainLink:
     """A job and the job or batch that it depends on."""
 
     job_id: int
@@ -17,10 +17,10 @@ class Dependency:
     is_batch: bool
 
 
-def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[Dependency]:
+def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[ChainLink]:
     """Return the dependencies around a job."""
     params = {"job_id": job_id, "limit": limit}
-    return fetch_rows(connection, "dependencies/list_chain", params, Dependency)
+    return fetch_rows(connection, "dependencies/list_chain", params, ChainLink)
 
 
 def list_affected(connection: Executor, ids: list[int], *, limit: int) -> list[tuple[int, bool]]:

@@ -1,0 +1,59 @@
+"""The record that the stages of an enqueue pass along: a job, and what became of it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from ..store.enqueue import NewJob
+from ..store.execute import JobId
+from .handles.enqueued import EnqueuedJob, Outcome, handle_of
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True, eq=False)
+class EnqueueRequest:
+    """One job of an enqueue. Requests compare by identity, because a call may repeat a job.
+
+    Attributes:
+        job: the row to write. A stage may swap it for a copy, but never changes it in place,
+            because the caller may enqueue a prepared job again.
+        result: the new job, or the one that stands in for it. None while that is undecided.
+    """
+
+    job: NewJob
+    result: EnqueuedJob | None = None
+
+    @property
+    def handle(self) -> EnqueuedJob:
+        """The result of a request that must be resolved by now."""
+        if self.result is None:
+            raise RuntimeError(f"No stage has resolved the enqueue of {self.job.job_name}.")
+        return self.result
+
+    def resolve(self, job_id: JobId, outcome: Outcome) -> None:
+        """Set the job that the caller gets for this request."""
+        self.result = handle_of(job_id, self.job, outcome)
+
+
+def unresolved(requests: Iterable[EnqueueRequest]) -> list[EnqueueRequest]:
+    """Return the requests that are left for the next stage."""
+    return [request for request in requests if request.result is None]
+
+
+def reopen(requests: Iterable[EnqueueRequest]) -> None:
+    """Forget results that no longer hold, as after the rollback of a savepoint."""
+    for request in requests:
+        request.result = None
+
+
+def jobs_of(requests: Iterable[EnqueueRequest]) -> list[NewJob]:
+    """Return the rows to pass to a statement."""
+    return [request.job for request in requests]
+
+
+def at_position(sent: Sequence[T], position: int) -> T:
+    """Return the input that a statement's row is about. SQL counts from 1."""
+    return sent[position - 1]

@@ -1,0 +1,132 @@
+"""The fast path: one job in one statement, without the pipeline's transaction.
+
+Most single enqueues take it. So do all tasks of Celery and ``django.tasks``, whose backends set
+none of the options that ``fits_fast_path`` rules out.
+
+A large bulk insert also skips the pipeline if its only stage would be the COPY. A request for each
+job would add about a tenth to its CPU time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from time import monotonic
+
+from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ..conf import get_settings
+from ..store.enqueue import (
+    InsertedJob,
+    NewJob,
+    enqueue_job,
+    enqueue_job_and_wake,
+    enqueue_plain_job,
+)
+from ..store.gates.admission import assign_positions
+from .guards.mistakes import hint_if_no_worker
+from .guards.privileges import has_insert_functions
+from .guards.quotas import check_quotas
+from .handles.enqueued import EnqueuedJob
+from .inserting import copy_rows, suits_copy
+from .keys.former_names import aliases_of
+from .waking import note_woken, should_wake_for, wake_for
+from .web_requests import note_enqueue
+
+_Scope = Callable[[], AbstractContextManager[None]]
+
+
+def fits_fast_path(job: NewJob, *, checks_former_names: bool) -> bool:
+    """Return whether one statement can write a job, leaving its key to the unique index."""
+    if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
+        return False
+    return not (checks_former_names and aliases_of(job))
+
+
+@contextmanager
+def fast_enqueue(
+    job: NewJob, *, block: _Scope = nullcontext, scope: _Scope = nullcontext
+) -> Iterator[InsertedJob | None]:
+    """Check a job's quotas and insert it on the current shard. Yield None if its key is taken.
+
+    Args:
+        job: a job that fits the fast path.
+        block: surrounds the insert and the caller's code. The quota check comes before it, because
+            an error in a block without a savepoint would break the caller's transaction.
+        scope: surrounds the quota check, and then the insert.
+    """
+    if get_settings().quotas:
+        with scope():
+            check_quotas([job])
+    with block():
+        yield insert_one(job, scope)
+
+
+def insert_one(job: NewJob, scope: _Scope = nullcontext) -> InsertedJob | None:
+    """Insert one job and notify a worker, in one statement. Return None if its key is taken.
+
+    The queries run inside ``scope``, and the project's span processors outside it.
+    """
+    hint_if_no_worker()
+    if get_settings().tracing is None:
+        with scope():
+            inserted = _insert_and_wake(job)
+    else:
+        inserted = _insert_traced(job, scope)
+    if inserted is not None:
+        note_enqueue([inserted.id])
+    return inserted
+
+
+def _insert_traced(job: NewJob, scope: _Scope) -> InsertedJob | None:
+    # OpenTelemetry is an optional dependency.
+    from ..definitions.attempts.tracing import sending  # noqa: PLC0415
+
+    with sending([job]) as (span, (traced,)), scope():
+        inserted = _insert_and_wake(traced)
+        if inserted is not None:
+            span.set_attribute("messaging.message.id", str(inserted.id))
+        return inserted
+
+
+def _insert_and_wake(job: NewJob) -> InsertedJob | None:
+    connection = connections[get_settings().database]
+    if not has_insert_functions(connection):
+        return _insert_without_functions(connection, job)
+    asked_at = monotonic()
+    should_wake = should_wake_for(connection, job)
+    if job.is_plain and not should_wake:
+        return enqueue_plain_job(connection, job)
+    inserted, notified = enqueue_job_and_wake(connection, job, count=int(should_wake))
+    if notified is not None:
+        note_woken(connection, job.queue, notified=notified, asked_at=asked_at)
+    return inserted
+
+
+def _insert_without_functions(connection: BaseDatabaseWrapper, job: NewJob) -> InsertedJob | None:
+    """Use separate statements, as in a project's data migration that runs before ours."""
+    with transaction.atomic(using=connection.alias):
+        if inserted := enqueue_job(connection, job):
+            assign_positions(connection, [inserted.id])
+            wake_for(connection, [job])
+        return inserted
+
+
+def needs_only_copy(jobs: Sequence[NewJob]) -> bool:
+    """Return whether the pipeline would have nothing to do for these jobs but to copy them."""
+    conf = get_settings()
+    if conf.shards or conf.quotas or conf.tracing is not None:
+        return False
+    return suits_copy(jobs) and not any(job.is_linked or job.group_key for job in jobs)
+
+
+def copy_and_wake(jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Insert jobs for which ``needs_only_copy`` holds, or none of them after an error."""
+    hint_if_no_worker()
+    connection = connections[get_settings().database]
+    with transaction.atomic(using=connection.alias):
+        handles = copy_rows(connection, jobs)
+        wake_for(connection, jobs)
+        note_enqueue(handle.id for handle in handles)
+        return handles

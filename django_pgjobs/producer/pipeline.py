@@ -1,0 +1,144 @@
+"""The stages of an enqueue on one shard. ``run_pipeline`` lists them in order."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ..conf import get_settings
+from ..store.gates.admission import assign_positions
+from .enqueue_requests import EnqueueRequest, jobs_of, unresolved
+from .gates.links import check_members
+from .guards.mistakes import hint_if_no_worker, warn_if_absorbed
+from .guards.quotas import check_quotas
+from .guards.unapplied import warn_if_dropped
+from .inserting import insert_or_find
+from .keys.key_order import in_key_order
+from .keys.next_runs import resolve_own_keys
+from .keys.unique import is_correction, write_by_policy
+from .web_requests import note_enqueue
+
+
+def run_pipeline(
+    requests: Sequence[EnqueueRequest],
+    *,
+    reservations: Sequence[EnqueueRequest] = (),
+    is_counted: bool = False,
+) -> None:
+    """Resolve every request on the current shard, or write no job after an error.
+
+    Args:
+        requests: the jobs, in the caller's order.
+        reservations: a new batch's throttled callbacks, which only take their keys here.
+        is_counted: the fast path has already counted the job against its quotas.
+    """
+    hint_if_no_worker()
+    connection = connections[get_settings().database]
+    with _checking_batches(connection, requests):
+        # 1. A handler that enqueues its own key gets either a next run or its own job back.
+        resolve_own_keys(connection, requests)
+        to_write = unresolved(requests)
+        if not to_write:
+            write_by_policy(connection, reservations)
+            return
+
+        # 2. Check the quotas. A full queue must not reject a replace that adds no job, so a call
+        #    with a replace is checked in stage 4.
+        has_quotas = get_settings().quotas and not is_counted
+        defers_quotas = has_quotas and any(is_correction(request.job) for request in to_write)
+        if has_quotas and not defers_quotas:
+            check_quotas(jobs_of(to_write))
+
+        # A new batch has its own block, which any error rolls back.
+        needs_savepoint = to_write[0].job.new_batch_id is None
+        with _tracing(to_write), transaction.atomic(connection.alias, savepoint=needs_savepoint):
+            # 3. Insert the jobs whose keys are free, link them and wake workers. A duplicate gets
+            #    the key's holder. With debounce or replace, it updates the waiting job instead,
+            #    and is inserted if none is waiting.
+            if reservations or _has_key_policies(to_write):
+                write_by_policy(connection, [*to_write, *reservations])
+            else:
+                in_key_order(connection, to_write, insert_or_find)
+
+            # 4. Check the deferred quotas, now that it is known which jobs were added.
+            if defers_quotas:
+                check_quotas([request.job for request in to_write if _uses_quota(request)])
+
+            # 5. Move new and debounced jobs to the end of their groups. This is a separate stage
+            #    because jobs with keys aren't always inserted in the caller's order.
+            _assign_group_positions(connection, to_write)
+
+            # 6. Warn about duplicates that lost something, and note the jobs for the web request.
+            report_results(connection, to_write)
+            note_enqueue(
+                (request.handle.id for request in reservations),
+                (request.job.batch_id for request in to_write),
+            )
+
+
+def report_results(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]) -> None:
+    """Warn about results that the caller may not expect, and note them for the web request."""
+    warn_if_absorbed((request.job, request.handle.id) for request in requests)
+    warn_if_dropped(connection, requests)
+    note_enqueue(request.handle.id for request in requests)
+
+
+@contextmanager
+def _checking_batches(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> Iterator[None]:
+    """Undo the block if a job for an existing batch is a duplicate of one outside that batch.
+
+    A new batch waits for such outsiders instead: see ``write_batch``.
+    """
+    joining = [
+        request
+        for request in requests
+        if request.job.batch_id is not None and request.job.batch_id != request.job.new_batch_id
+    ]
+    if not joining:
+        yield
+        return
+    with transaction.atomic(using=connection.alias):
+        yield
+        duplicates = [request for request in joining if not request.handle.created]
+        check_members(connection, [(request.handle.id, request.job) for request in duplicates])
+
+
+@contextmanager
+def _tracing(requests: Sequence[EnqueueRequest]) -> Iterator[None]:
+    """Run the block in a span, and add its trace context to the jobs."""
+    if get_settings().tracing is None:
+        yield
+        return
+    # OpenTelemetry is an optional dependency.
+    from ..definitions.attempts.tracing import sending  # noqa: PLC0415
+
+    with sending(jobs_of(requests)) as (span, traced_jobs):
+        for request, job in zip(requests, traced_jobs, strict=True):
+            request.job = job
+        yield
+        if len(requests) == 1:
+            span.set_attribute("messaging.message.id", str(requests[0].handle.id))
+
+
+def _has_key_policies(requests: Sequence[EnqueueRequest]) -> bool:
+    return any(request.job.key_policy or request.job.shared_key for request in requests)
+
+
+def _uses_quota(request: EnqueueRequest) -> bool:
+    return request.handle.created or not is_correction(request.job)
+
+
+def _assign_group_positions(
+    connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
+) -> None:
+    if not any(request.job.group_key or request.job.is_debounced for request in requests):
+        return
+    moved = [request for request in requests if request.handle.created or request.job.is_debounced]
+    # A job that was debounced several times gets the position of its last request.
+    last_first = dict.fromkeys(request.handle.id for request in reversed(moved))
+    assign_positions(connection, list(reversed(last_first)))
