@@ -70,7 +70,7 @@ compatibility: $(READY) ## run the last release's quick tests on today's package
 	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT)) $(TESTS)
 
 upgrades: $(READY) ## make a rolling deploy and a rollback from every release
-	$(PYTEST) --tier all tests/releases/test_rolling_deploy.py $(PYTEST_OPTIONS)
+	$(PYTEST) --tier all tests/releases/test_stored_data.py tests/releases/test_rolling_deploy.py $(PYTEST_OPTIONS)
 
 docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html

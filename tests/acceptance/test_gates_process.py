@@ -56,7 +56,6 @@ def lines(processes, word: str) -> list[list[str]]:
     return [line.split()[1:] for line in text.splitlines() if line.startswith(f"{word} ")]
 
 
-@pytest.mark.slow
 def test_killed_workers_exceed_no_limit(processes):
     random = Random(1)
     jobs = [one_at_a_time.using(tenant=number).prepare() for number in range(50)]
@@ -72,7 +71,6 @@ def test_killed_workers_exceed_no_limit(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.slow
 def test_killed_workers_keep_the_order_of_each_group(processes):
     jobs = [
         ordered.prepare(account=account, number=number)
@@ -95,7 +93,6 @@ def test_killed_workers_keep_the_order_of_each_group(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.slow
 def test_killed_workers_run_nothing_before_its_parents(processes):
     random, parents, fates = Random(3), {}, {}
 
@@ -117,7 +114,6 @@ def test_killed_workers_run_nothing_before_its_parents(processes):
     processes.check_invariants(ids)
 
 
-@pytest.mark.slow
 def test_killed_workers_run_callbacks_after_the_whole_batch(processes):
     random, members, callbacks, fates = Random(4), defaultdict(list), {}, {}
 

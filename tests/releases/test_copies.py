@@ -122,7 +122,7 @@ def by_the_doctor(copy):
 
 
 @pytest.mark.parametrize(
-    "repair", [by_maintenance, by_migrate, by_sqlsequencereset, by_the_doctor]
+    "repair", sample([by_maintenance, by_migrate, by_sqlsequencereset, by_the_doctor])
 )
 def test_a_copy_without_sequences_is_repaired(site, copy, repair):
     ids = site.fill()

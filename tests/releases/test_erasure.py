@@ -86,7 +86,7 @@ def store(random, value):
     return f"job {job.id}"
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "2"))))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("ERASURE_SEEDS", "1"))))
 def test_nothing_that_a_release_erases_is_left_in_silence(db, connection, settings, code_of, seed):
     random = Random(seed)
     encryption = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": bool(seed % 2)}

@@ -13,6 +13,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 FORMAT_1, FORMAT_2 = RELEASES[:2]
 
+#: The oldest data passes through every migration, and the newest has every kind of row.
+UPGRADED = [
+    pytest.param(release, marks=pytest.mark.exhaustive) if release in RELEASES[2:-1] else release
+    for release in RELEASES
+]
+
 HISTORY_FILES = """
     SELECT relfilenode FROM pg_class
     WHERE relkind = 'r' AND relname ~ '^(jobs_completed|job_attempts)_' ORDER BY relname
@@ -41,6 +47,7 @@ def new_schema(conninfo):
         return site.schema()
 
 
+@pytest.mark.parametrize("release", UPGRADED, ids=str)
 def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, new_schema):
     ids = site.fill(code_of(release))
     before, files = site.rows(), site.values(HISTORY_FILES)

@@ -20,6 +20,7 @@ from django_pgjobs.exceptions import InvalidOption, LeaseLost
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
+from tests.tiers import sample
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -222,7 +223,7 @@ class TestOtherArguments:
 class TestTimes:
     @pytest.mark.slow
     @looping_kinds
-    @pytest.mark.parametrize("late_by", [6, 1000])
+    @pytest.mark.parametrize("late_by", sample([1000, 6]))
     def test_a_row_keeps_its_schedule(self, unique, late_by):
         first = timezone.now() - timedelta(minutes=late_by)
         times = [first + timedelta(minutes=number) for number in range(MANY)]
