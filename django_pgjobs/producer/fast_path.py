@@ -4,7 +4,7 @@ Most single enqueues take it. So do all tasks of Celery and ``django.tasks``, wh
 none of the options that ``fits_fast_path`` rules out.
 
 A large bulk insert also skips the pipeline if its only stage would be the COPY. A request for each
-job would add about a tenth to its CPU time.
+job would add to its CPU time.
 """
 
 from __future__ import annotations

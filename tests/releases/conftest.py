@@ -6,7 +6,7 @@ from functools import cache
 
 import pytest
 
-from tests.releases.catalog import RELEASES, extract
+from tests.releases.catalog import extract
 from tests.releases.sites import new_site
 
 
@@ -14,12 +14,6 @@ from tests.releases.sites import new_site
 def code_of(tmp_path_factory):
     """Return a function that returns a folder with the files of a release."""
     return cache(lambda release: extract(release, tmp_path_factory.mktemp(str(release))))
-
-
-@pytest.fixture(params=RELEASES, ids=str)
-def release(request):
-    """Run the test once for each released commit."""
-    return request.param
 
 
 @pytest.fixture
