@@ -84,6 +84,12 @@ SELECT objects.kind,
     -- The server qualifies names with the schema, but returns a function's body as it was written.
     CASE
         WHEN objects.kind = 'function' THEN objects.definition
-        ELSE replace(objects.definition, concat(quote_ident(%(schema)s::text), '.'), '')
+        -- A text literal stays as it is: a job's name may contain the name of the schema.
+        ELSE regexp_replace(
+            objects.definition,
+            concat('(''[^'']*''::text)|', regexp_replace(quote_ident(%(schema)s::text), '\W', '\\\&', 'g'), '\.'),
+            '\1',
+            'g'
+        )
     END AS definition
 FROM objects
