@@ -11,7 +11,6 @@ from django.db.models import Model
 
 from .conf import get_settings, get_shards
 from .definitions.attempts.context import running_job
-from .store.monitoring.server import has_table
 
 _APP_LABEL = "django_pgjobs"
 
@@ -70,6 +69,9 @@ def _primary_of(model: type[Model], hints: dict[str, Any], job_id: int) -> str |
 @lru_cache(maxsize=1024)
 def _lacks_table(alias: str, table: str, _job_id: int) -> bool:
     """Ask once per job, because a table may be created while the worker runs."""
+    # Every process imports this module, but only workers get here.
+    from .store.monitoring.server import has_table  # noqa: PLC0415
+
     connection = connections[alias]
     if connection.vendor != "postgresql":
         return False

@@ -11,7 +11,7 @@ from tests.releases.catalog import RELEASES, extract
 SEED = 1
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_a_few_games_agree_with_the_model():
     report = run_driver(seed=SEED, games=[17, 18])
