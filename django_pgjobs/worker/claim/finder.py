@@ -89,8 +89,9 @@ class WorkFinder:
             queues = [*order.served.intersection(queues), *new]
         has_new = not order.served.issuperset(queues)
         order.add(queues)
-        in_flight = self.context.in_flight
-        order.forget_unused(lambda: {attempt.job.queue_name for attempt in in_flight.all()})
+        order.forget_unused(
+            lambda: {attempt.job.queue_name for attempt in self.context.in_flight.all()}
+        )
         self.discover_at = monotonic() + DISCOVER_EVERY
         return has_new
 
