@@ -60,6 +60,7 @@ from .definitions.gates.limits import Limit
 from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
 from .parsing import Duration
+from .parsing.tenants import Tenant
 from .producer.handles.enqueued import EnqueuedJob
 from .shards import ask_each
 
@@ -90,6 +91,7 @@ __all__ = [
     "clone",
     "close_breaker",
     "count_matching",
+    "delete_schedule",
     "drain_worker",
     "enqueue",
     "erase",
@@ -427,6 +429,16 @@ def put_schedule(
     return schedules.put_schedule(
         user, job, name=name, arguments=arguments, reason=reason, **options
     )
+
+
+def delete_schedule(
+    name: str, *, tenant: Tenant = 0, reason: str = "", user: Actor = None
+) -> bool:
+    """Delete a schedule that isn't declared in code. Return False if it doesn't exist.
+
+    ``name`` and ``tenant`` are as in ``put_schedule``. Jobs that it already enqueued still run.
+    """
+    return schedules.delete_schedule(user, name, tenant=tenant, reason=reason)
 
 
 def run_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> JobId:

@@ -179,6 +179,13 @@ def advance_schedules(
     execute(connection, "schedules/advance_schedules", params)
 
 
+def find_timezone(connection: Executor, name: str, tenant_id: int) -> str | None:
+    """Return the time zone of a schedule, or None if there is no such schedule."""
+    params = {"name": name, "tenant_id": tenant_id}
+    zones: list[str] = fetch_values(connection, "schedules/find_timezone", params)
+    return zones[0] if zones else None
+
+
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:

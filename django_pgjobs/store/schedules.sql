@@ -232,6 +232,19 @@ FROM unnest(
 WHERE cron_schedules.id = moved.id
 
 
+-- schedules/find_timezone: find the time zone of a schedule.
+--
+-- name       text
+-- tenant_id  bigint
+--
+-- Returns `timezone`, or no row.
+-- Index   cron_schedules_name
+SELECT cron_schedules.timezone
+FROM cron_schedules
+WHERE cron_schedules.name = %(name)s::text
+    AND cron_schedules.tenant_id = %(tenant_id)s::bigint
+
+
 -- schedules/prune_slots: delete up to `limit` records of old scheduled times.
 --
 -- retention  interval

@@ -128,5 +128,8 @@ ACTS = {
         who, "email", "change queue", "", priority_aging=60
     ),
     "set_target": lambda who: targets.set_target(who, "email", None),
+    "delete_schedule": lambda who: schedules.delete_schedule(
+        who, factories.CronScheduleFactory().name
+    ),
     "put_schedule": lambda who: schedules.put_schedule(who, noop, name="ours", cron="@daily"),
 }

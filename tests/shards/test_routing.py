@@ -7,7 +7,7 @@ import re
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
-from django.db import transaction
+from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job, operations
 from django_pgjobs.administration.cron.declared_schedules import synchronize
@@ -18,6 +18,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
 from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule
 from django_pgjobs.observability.database.schema import explain_unusable
+from django_pgjobs.operations import delete_schedule
 from django_pgjobs.shards import ask_each, on_shard, shard_for, shard_of
 from django_pgjobs.testing import (
     advance,
@@ -187,6 +188,26 @@ def test_a_schedule_is_on_the_shard_of_its_jobs():
         True,
         False,
     ]
+
+
+def test_a_schedule_is_deleted_on_the_shard_that_has_it():
+    put_schedule(None, where, name="x", cron="@hourly", queue="events")
+
+    with on_shard("home"):
+        assert delete_schedule("x")
+
+    assert ask_each(CronSchedule.objects.count) == {"home": 0, "eu": 0}
+
+
+def test_the_schedule_of_a_moving_tenant_is_not_deleted():
+    put_schedule(None, where, name="x", cron="@hourly", tenant=ABROAD)
+    with connections["eu"].cursor() as cursor:
+        cursor.execute(
+            "INSERT INTO tenant_holds (tenant_id, had_config) VALUES (%s, false)", [ABROAD]
+        )
+
+    with pytest.raises(OperationError, match="moving"):
+        delete_schedule("x", tenant=ABROAD)
 
 
 def test_a_queue_on_another_shard_does_not_duplicate_a_schedule():

@@ -1,4 +1,4 @@
-"""Operations on schedules: pause, resume, run now, create and update."""
+"""Operations on schedules: pause, resume, run now, create, update and delete."""
 
 from __future__ import annotations
 
@@ -10,23 +10,27 @@ from django.conf import settings as django_settings
 from django.db import transaction
 from django.db.models.functions import Now
 
-from ...conf import get_connection, get_settings
+from ...conf import get_connection, get_settings, get_shards
 from ...definitions.arguments.payloads import encode
 from ...definitions.declarations import apply_declaration
+from ...definitions.definition import is_text
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ...models import CronSchedule
+from ...parsing import plain
+from ...parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ...policies import Overlap
 from ...producer.jobs import Job
 from ...producer.keys.former_names import all_aliases
 from ...producer.waking import wake_queues
-from ...shards import on_shard
+from ...shards import ask_each, on_shard
 from ...store.connections.hidden_values import bound_on_server
 from ...store.enqueue import find_declaration
 from ...store.execute import JobId
 from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
+from ...store.shards.ids import list_held_tenants
 from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..access.tenants import is_own, tenants_of, within
@@ -42,8 +46,11 @@ from .reasons import as_reason
 from .redrives import KeyLocked, keys_unlocked
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
+DELETE_SCHEDULE: Final = "django_pgjobs.delete_cronschedule"
 PAUSE_SCHEDULE: Final = "django_pgjobs.pause_schedule"
 RUN_SCHEDULE: Final = "django_pgjobs.run_schedule"
+
+_LONGEST_NAME: Final = 255
 
 
 def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
@@ -117,6 +124,7 @@ def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
             definition,
             defaults,
             payload=encode(schedule.payload),
+            timezone=schedule.timezone,
             declared=registry.schedules,
         )
         if definition is None:
@@ -184,11 +192,7 @@ def put_schedule(
         arguments={} if arguments is None else arguments,
         max_payload_bytes=get_settings().max_payload_bytes,
     )
-    if not is_own(actor, schedule.options.tenant):
-        raise PermissionRequired(
-            f"{name_of(actor)} doesn't have access to tenant {schedule.options.tenant}.",
-            permission=CHANGE_SCHEDULE,
-        )
+    _require_own(actor, schedule.options.tenant, CHANGE_SCHEDULE)
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     if get_settings().sql_declared_options:
         # Copies would go stale, and a scheduler without the code reads the stored declaration.
@@ -220,6 +224,57 @@ def put_schedule(
         if is_new or changed:
             _record(actor, "write schedule", row, reason, details={"changed": sorted(changed)})
     return cast("CronSchedule", row)
+
+
+def delete_schedule(actor: Actor, name: str, *, tenant: Tenant = 0, reason: str = "") -> bool:
+    """Delete a schedule. Return False if the tenant has none with this name.
+
+    Jobs that it already enqueued aren't affected.
+
+    Raises:
+        PermissionRequired: the actor may not delete this tenant's schedules.
+        OperationError: the schedule is declared in code, or the tenant is moving between shards.
+        ShardUnavailable: a shard that may have the schedule is down.
+    """
+    require(actor, DELETE_SCHEDULE)
+    reason = as_reason(reason)
+    name = plain(name)
+    if not is_text(name, _LONGEST_NAME):
+        raise OperationError(f"name must be the name of a schedule, not {name!r}.")
+    tenant_id = plain_tenant(tenant)
+    if problems := tenant_problems(tenant_id):
+        raise OperationError(" ".join(problems))
+    _require_own(actor, tenant_id, DELETE_SCHEDULE)
+    if get_settings().shards:
+        # The move could carry the row to a shard that has already been searched.
+        held = ask_each(lambda: list_held_tenants(get_connection()), get_shards())
+        if any(tenant_id in tenants for tenants in held.values()):
+            raise OperationError(f"Tenant {tenant_id} is moving between shards. Try again later.")
+    deleted = ask_each(lambda: _delete_on_shard(actor, name, tenant_id, reason), get_shards())
+    return any(deleted.values())
+
+
+def _delete_on_shard(actor: Actor, name: str, tenant_id: int, reason: str) -> bool:
+    with transaction.atomic(using=get_settings().database):
+        rows = CronSchedule.objects.filter(name=name, tenant_id=tenant_id)
+        schedule = rows.select_for_update().first()
+        if schedule is None:
+            return False
+        if schedule.owner and schedule.removed_at is None:
+            raise OperationError(
+                f"Schedule {name!r} is declared in the code of {schedule.owner!r}, so the next "
+                "deploy would restore it. Remove it there, or pause it."
+            )
+        rows.delete()
+        _record(actor, "delete schedule", schedule, reason)
+    return True
+
+
+def _require_own(actor: Actor, tenant_id: int, permission: str) -> None:
+    if not is_own(actor, tenant_id):
+        raise PermissionRequired(
+            f"{name_of(actor)} doesn't have access to tenant {tenant_id}.", permission=permission
+        )
 
 
 @contextmanager

@@ -213,7 +213,9 @@ class JobContext(BaseWriter, BaseJobContext):
     @property
     def slot(self) -> ScheduledSlot | None:
         """The scheduled time for which a cron schedule enqueued the job; None for other jobs."""
-        return slot_of(self._meta)
+        return slot_of(
+            self._meta, tenant_id=self.tenant_id, shard=self._shard, created_us=self._created_us
+        )
 
     @property
     def batch(self) -> int | None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
-from datetime import datetime, timedelta
-from typing import Any, Protocol
+from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Protocol
+from zoneinfo import ZoneInfo
 
 from ...schema.job_columns import DECLARED, fields_of
 from ...store.schedules import Firing
@@ -16,6 +17,10 @@ from ..arguments.old_workers import guard_payload
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
 from .declaration import Schedule
+from .stored_zones import read_stored_zone
+from .timetables import zone_of
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,12 +41,36 @@ class ScheduledSlot:
         missed: with ``catch_up="collapse"``, the missed times that this job replaces. Only the
             latest ``catch_up_limit`` are listed.
         is_all: whether ``missed`` is complete.
+        timezone_name: the name of the time zone that was stored with the job, if any. Pass it
+            when you build a slot in a test. In a handler, use ``timezone``.
     """
 
     schedule: str
     at: datetime | None
     missed: tuple[datetime, ...] = ()
     is_all: bool = True
+    timezone_name: str | None = field(default=None, compare=False)
+    _requested_at: datetime | None = field(default=None, compare=False, repr=False)
+    _tenant_id: int = field(default=0, compare=False, repr=False)
+    _shard: str | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def timezone(self) -> ZoneInfo:
+        """The time zone that the schedule had when it enqueued the job.
+
+        If a release before 0.11 enqueued the job, each access queries the schedule's current zone.
+
+        Raises:
+            LookupError: the schedule of such a job has been deleted.
+        """
+        name = self.timezone_name or read_stored_zone(self.schedule, self._tenant_id, self._shard)
+        return zone_of(name)
+
+    @property
+    def local_at(self) -> datetime:
+        """The scheduled time in ``timezone``. For a manual run, the time of the request."""
+        instant = self.at or self._requested_at or datetime.now(UTC)
+        return instant.astimezone(self.timezone)
 
 
 class MissedSlots(Protocol):
@@ -62,6 +91,7 @@ def firing_of(
     defaults: Defaults,
     *,
     payload: str = "{}",
+    timezone: str | None = None,
     jitter: timedelta = timedelta(0),
     missed: MissedSlots | None = None,
     declared: Iterable[Schedule] = (),
@@ -75,6 +105,9 @@ def firing_of(
     meta: dict[str, Any] = {"schedule": schedule_name}
     if slot is not None:
         meta["slot"] = slot.isoformat()
+    if timezone is not None:
+        # The job may outlive its schedule, or a change to it.
+        meta["timezone"] = timezone
     if missed is not None:
         slots = [missed_slot.isoformat() for missed_slot in missed.slots]
         meta["missed"] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
@@ -119,7 +152,9 @@ def _key_of(definition: JobDefinition | None, payload: str) -> str | None:
     return definition.unique_key_of(payload)
 
 
-def slot_of(meta: str | None) -> ScheduledSlot | None:
+def slot_of(
+    meta: str | None, *, tenant_id: int = 0, shard: str | None = None, created_us: int = 0
+) -> ScheduledSlot | None:
     """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""
     # Cheaper than decoding, and most jobs have no schedule.
     if meta is None or '"schedule"' not in meta:
@@ -134,4 +169,8 @@ def slot_of(meta: str | None) -> ScheduledSlot | None:
         at=None if at is None else datetime.fromisoformat(at),
         missed=tuple(datetime.fromisoformat(slot) for slot in missed["slots"]),
         is_all=missed["is_all"],
+        timezone_name=values.get("timezone"),
+        _requested_at=_EPOCH + timedelta(microseconds=created_us) if at is None else None,
+        _tenant_id=tenant_id,
+        _shard=shard,
     )

@@ -152,6 +152,7 @@ class Scheduler:
                 definition,
                 self.defaults,
                 payload=schedule.payload,
+                timezone=schedule.timezone,
                 # A run that has already waited for the previous job gets no further delay.
                 jitter=timedelta(0)
                 if slot == schedule.queued_slot_at

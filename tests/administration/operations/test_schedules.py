@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 from types import SimpleNamespace
+from uuid import uuid4
 
 import pytest
 from django.db import connection
@@ -24,6 +25,7 @@ from django_pgjobs.exceptions import (
     UnknownJob,
 )
 from django_pgjobs.models import ActiveJob, AuditEntry, CronSchedule
+from django_pgjobs.operations import delete_schedule
 from django_pgjobs.store.monitoring.lists import list_runs
 from tests import factories
 from tests.app.jobs import add, send
@@ -121,7 +123,7 @@ class TestRun:
         job = ActiveJob.objects.get()
         assert (job.pk, job.status, job.tenant_id) == (job_id, "pending", 3)
         assert (job.queue_name, job.priority, job.max_attempts) == ("mail", 5, 7)
-        assert job.meta == {"schedule": schedule.name}
+        assert job.meta == {"schedule": schedule.name, "timezone": "UTC"}
         schedule.refresh_from_db()
         assert schedule.last_job_id == job_id
         assert schedule.last_slot_at is None
@@ -286,3 +288,43 @@ class TestWarnings:
             factories.CronScheduleFactory(name=name, cron_expression="*/45 * * * *")
 
         assert [subject for subject, _ in find_warnings("default")] == ["Schedule 'a' and 1 more"]
+
+
+class TestDelete:
+    """Deleting a schedule by its name and tenant."""
+
+    def test_only_that_tenants_schedule_is_deleted_and_its_job_stays(self):
+        leaving = uuid4()
+        gone = put_schedule(None, "tests.noop", name="digest", cron="@daily", tenant=leaving)
+        kept = {
+            factories.CronScheduleFactory(name="digest"),
+            factories.CronScheduleFactory(tenant_id=gone.tenant_id),
+        }
+        run_schedule(None, gone.pk)
+
+        assert delete_schedule("digest", tenant=leaving) is True
+        assert delete_schedule("digest", tenant=leaving) is False
+
+        assert set(CronSchedule.objects.all()) == kept
+        assert ActiveJob.objects.get().status == "pending"
+        assert AuditEntry.objects.filter(act="delete schedule").count() == 1
+
+    def test_a_declared_schedule_must_first_be_removed_from_the_code(self):
+        factories.CronScheduleFactory(name="digest", owner="shop")
+
+        with pytest.raises(OperationError, match="'shop'"):
+            delete_schedule("digest")
+
+        CronSchedule.objects.update(removed_at=PAST)
+        assert delete_schedule("digest")
+
+    @pytest.mark.parametrize(
+        ("name", "tenant"), [(7, 0), ("", 0), ("a\0", 0), ("digest", None), ("digest", 2**63)]
+    )
+    def test_invalid_input_deletes_nothing(self, name, tenant):
+        factories.CronScheduleFactory(name="digest")
+
+        with pytest.raises(OperationError, match="must be"):
+            delete_schedule(name, tenant=tenant)
+
+        assert CronSchedule.objects.exists()

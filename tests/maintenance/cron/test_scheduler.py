@@ -69,7 +69,11 @@ def test_a_due_tick_enqueues_its_job_and_advances_the_schedule(connection, at):
     assert (job.queue_name, job.max_attempts, job.priority) == ("reports", 7, 2)
     assert (job.payload_version, job.status) == (3, "pending")
     assert job.scheduled_at == MIDNIGHT + HOUR
-    assert job.meta == {"schedule": schedule.name, "slot": "2026-06-15T01:00:00+00:00"}
+    assert job.meta == {
+        "schedule": schedule.name,
+        "slot": "2026-06-15T01:00:00+00:00",
+        "timezone": "UTC",
+    }
     schedule.refresh_from_db()
     assert (schedule.last_slot_at, schedule.next_run_at) == (MIDNIGHT + HOUR, MIDNIGHT + 2 * HOUR)
     assert (schedule.last_run_at, schedule.last_job_id) == (MIDNIGHT + HOUR + SECOND, job_id)

@@ -166,7 +166,7 @@ def test_schedules_are_run(tell):
 
     lines = tell("nightly", "--run")
 
-    assert ActiveJob.objects.get().meta == {"schedule": "nightly"}
+    assert ActiveJob.objects.get().meta == {"schedule": "nightly", "timezone": "UTC"}
     assert f"  enqueued: {ActiveJob.objects.get().pk}" in lines
     with pytest.raises(CommandError, match="is unfinished"):
         tell("nightly", "--run")
