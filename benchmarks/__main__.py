@@ -43,6 +43,7 @@ from . import (
 )
 from .context import Context
 from .database import server
+from .ordinary import cases as ordinary
 from .peers import comparing
 from .peers.catalogue import PEERS
 from .report import Report
@@ -64,6 +65,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "history": history.run,
     "idle": idle.run,
     "steady": steady.run,
+    "ordinary": ordinary.run,
     "mixed": mixed.run,
     "startup": startup.run,
     "brokers": brokers.run,
@@ -110,15 +112,17 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
-    cases = sorted({*handlers.CASES, *mixed.CASES, *steady.CASES, *revisions.CASES})
+    cases = sorted(
+        {*handlers.CASES, *mixed.CASES, *steady.CASES, *revisions.CASES, *ordinary.CASES}
+    )
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
     parser.add_argument("--seconds", type=_positive, help="of a run of `steady` or `sustained`")
     parser.add_argument(
-        "--top", type=_positive, metavar="N", help="statements that `steady` lists"
+        "--top", type=_positive, metavar="N", help="statements that `steady` and `ordinary` list"
     )
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument("--peer-python", metavar="PATH", help="interpreter of the compared queues")
-    parser.add_argument("--revision", default="HEAD", help="that `revisions` compares with")
+    parser.add_argument("--revision", default="HEAD", help="for `revisions` and `ordinary`")
     return parser
 
 

@@ -23,7 +23,7 @@ class Context:
         peers: names of the queues to compare with.
         cases: names of the cases to measure; empty for all.
         seconds: how long ``steady`` and ``sustained`` measure, or None for their defaults.
-        top: how many of the most expensive statements ``steady`` lists.
+        top: how many of the most expensive statements ``steady`` and ``ordinary`` list.
         revision: the git revision to compare with.
     """
 

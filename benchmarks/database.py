@@ -85,9 +85,10 @@ def _use(url: str) -> None:
     # Settings are read once; the name of the database changes with each benchmark.
     connections["default"].settings_dict["NAME"] = urlsplit(url).path.lstrip("/")
     call_command("migrate", run_syncdb=True, verbosity=0)
-    _make_partitions()
+    make_partitions()
 
 
-def _make_partitions() -> None:
+def make_partitions() -> None:
+    """Create the history partitions of today and tomorrow."""
     with connect("default", "benchmark") as connection:
         Partitioner(days_ahead=1, retention=None).run_once(connection, batch_size=10)

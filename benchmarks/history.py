@@ -35,7 +35,7 @@ def run(context: Context) -> None:
     """Measure, print and record each lookup, for a job in the middle of the history."""
     with our_database(context.server_url, "history"):
         for present, days in zip((0, *_DAYS), context.pick(_DAYS, _DAYS[:1]), strict=False):
-            _add_days(range(present + 1, days + 1))
+            add_days(range(present + 1, days + 1))
             for name, lookup in _lookups(_first_id(days // 2)).items():
                 times, locks = zip(*(_measure(lookup) for _ in range(7)), strict=True)
                 row = {"lookup": name, "days": days, "ms": median(times), "locks": locks[-1]}
@@ -53,7 +53,8 @@ def _first_id(age: int) -> int:
     return _LAST_ID - age * _JOBS_PER_DAY
 
 
-def _add_days(ages: range) -> None:
+def add_days(ages: range) -> None:
+    """Add the partitions and finished jobs of the days that are ``ages`` days ago."""
     now = datetime.now(UTC)
     with connect("default", "benchmark") as session:
         session.execute("SELECT setval('jobs_id', %s)", [_LAST_ID])

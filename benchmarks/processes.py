@@ -62,13 +62,15 @@ def python(*arguments: str) -> list[str]:
     return [sys.executable, *arguments]
 
 
-def wait_until(condition: Callable[[], object], *, seconds: float = 120) -> None:
+def wait_until(
+    condition: Callable[[], object], *, seconds: float = 120, pause: float = 0.05
+) -> None:
     """Wait for up to ``seconds`` until a child has made the condition true."""
     until = monotonic() + seconds
     while not condition():
         if monotonic() > until:
             raise TimeoutError("A process did not start, or did not finish its turn.")
-        sleep(0.05)
+        sleep(pause)
 
 
 def _end(child: subprocess.Popen[str]) -> None:

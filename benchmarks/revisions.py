@@ -9,8 +9,8 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -61,7 +61,7 @@ def run(context: Context) -> None:
     """Measure, print and record the ratios."""
     cases = context.cases_of(CASES)
     with ExitStack() as stack:
-        old = _check_out(context.revision, Path(stack.enter_context(TemporaryDirectory())))
+        old = stack.enter_context(checked_out(context.revision, "stopwatch.py"))
         sides = {
             name: Side(stack, checkout, stack.enter_context(database(context.server_url, name)))
             for name, checkout in (("old", old), ("new", CHECKOUT))
@@ -145,11 +145,25 @@ def _row(what: str, figures: Mapping[str, Sequence[float]]) -> dict[str, Any]:
     return row | ratio_of(figures["new"], figures["old"])
 
 
-def _check_out(revision: str, folder: Path) -> Path:
-    """Fill a folder with the files of a revision, and today's stopwatch."""
-    archive = folder / "revision.zip"
-    command = ["git", "archive", "--output", str(archive), revision]
-    subprocess.run(command, cwd=CHECKOUT, check=True)
-    shutil.unpack_archive(archive, folder)
-    shutil.copy(Path(__file__).with_name("stopwatch.py"), folder / "benchmarks")
-    return folder
+@contextmanager
+def checked_out(revision: str, *replaced: str) -> Iterator[Path]:
+    """Yield a folder with the files of a revision.
+
+    Args:
+        revision: any that git knows.
+        replaced: files and folders of ``benchmarks`` to take from the working tree instead.
+    """
+    with TemporaryDirectory() as directory:
+        folder = Path(directory)
+        archive = folder / "revision.zip"
+        command = ["git", "archive", "--output", str(archive), revision]
+        subprocess.run(command, cwd=CHECKOUT, check=True)
+        shutil.unpack_archive(archive, folder)
+        for name in replaced:
+            source = CHECKOUT / "benchmarks" / name
+            target = folder / "benchmarks" / name
+            if source.is_dir():
+                shutil.copytree(source, target, dirs_exist_ok=True)
+            else:
+                shutil.copy(source, target)
+        yield folder

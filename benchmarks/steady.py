@@ -15,7 +15,6 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import psycopg
-from psycopg.rows import dict_row
 
 from tools.pgbouncer import PgBouncer, PgBouncerError
 from tools.postgres import PostgresServer
@@ -28,6 +27,7 @@ from .peers.environments import Unavailable
 from .peers.probe import read_waits
 from .peers.program import Program
 from .processes import wait_until
+from .statement_stats import read_statements, reset_statements, track_statements
 from .usage import HAS_PROC, count_connections, cpu_seconds, main_thread_seconds
 
 
@@ -63,15 +63,6 @@ AND backend_type = 'client backend' AND pid <> pg_backend_pid()
 """
 
 _SESSIONS: Final = "SELECT sessions FROM pg_stat_database WHERE datname = current_database()"
-
-_STATEMENTS: Final = r"""
-SELECT left(regexp_replace(query, '\s+', ' ', 'g'), 70) AS statement,
-    calls::float8 / %(jobs)s AS calls,
-    total_plan_time / %(jobs)s AS "planning ms",
-    total_exec_time / %(jobs)s AS "run ms"
-FROM pg_stat_statements
-ORDER BY total_plan_time + total_exec_time DESC
-"""
 
 _COLUMNS: Final = (
     "queue", "case", "statements", "server ms", "ratio", "worker ms", "wait ms", "connections",
@@ -113,9 +104,7 @@ def _run_case(context: Context, case: str, entry: comparing.Entry) -> None:
     with ExitStack() as stack:
         program = stack.enter_context(entry.program.copy(context.server_url))
         observer = stack.enter_context(psycopg.connect(program.url, autocommit=True))
-        observer.execute(
-            "CREATE EXTENSION pg_stat_statements; SET pg_stat_statements.track = none"
-        )
+        track_statements(observer)
         if load.has_pooler:
             pooler = stack.enter_context(PgBouncer(program.url).running())
             program = replace(program, url=pooler.url(observer.info.dbname))
@@ -139,12 +128,11 @@ def _measure(
         # The first job waits for startup, which would otherwise use up the warm-up.
         _send(program, request, jobs=1, seconds=0)
         _send(program, request, jobs=load.rate * _WARM_UP, seconds=_WARM_UP)
-        observer.execute("SELECT pg_stat_statements_reset()")
+        reset_statements(observer)
         before = _read_usage(observer, workers)
         _send(program, request, jobs=jobs, seconds=seconds)
         after = _read_usage(observer, workers)
-        with observer.cursor(row_factory=dict_row) as cursor:
-            statements = cursor.execute(_STATEMENTS, {"jobs": jobs}).fetchall()
+        statements = read_statements(observer, jobs)
         connections = _count_connections(program, workers)
     server = sum(used - before.backends.get(pid, 0) for pid, used in after.backends.items())
     return {

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+import time
+from collections import defaultdict
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -16,8 +19,34 @@ def is_postgres(pid: int) -> bool:
 
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of all threads of a process, to a clock tick."""
-    fields = _read(pid, "stat").rpartition(")")[2].split()
+    fields = _status(pid)
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def exact_seconds(pid: int) -> float:
+    """Return the exact CPU time of all threads of a process."""
+    # The ID that clock_getcpuclockid() returns, which Python doesn't offer.
+    clock = (~pid << 3) | 2
+    return time.clock_gettime(clock)
+
+
+def tree_seconds(root: int) -> float:
+    """Return the CPU time of a process and its descendants, including those that have exited."""
+    children = defaultdict(list)
+    for folder in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            pid = int(folder.name)
+            children[int(_status(pid)[1])].append(pid)
+    seconds = 0.0
+    pending = [root]
+    while pending:
+        pid = pending.pop()
+        pending += children[pid]
+        with suppress(OSError):
+            fields = _status(pid)
+            exited = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+            seconds += exact_seconds(pid) + exited
+    return seconds
 
 
 def main_thread_seconds(pid: int) -> float:
@@ -36,6 +65,11 @@ def count_connections(pid: int, port: int) -> int:
     sockets = (line.split() for line in _read(pid, "net/tcp").splitlines()[1:])
     inodes = {fields[9] for fields in sockets if fields[2].endswith(f":{port:04X}")}
     return sum(f"socket:[{inode}]" in files for inode in inodes)
+
+
+def _status(pid: int) -> list[str]:
+    """Return the fields of ``stat`` that follow the program's name."""
+    return _read(pid, "stat").rpartition(")")[2].split()
 
 
 def _read(pid: int, name: str) -> str:

@@ -1,0 +1,144 @@
+"""Loads on a site. Each call of one is a turn, and returns what it measured."""
+
+from __future__ import annotations
+
+import signal
+from dataclasses import dataclass
+from time import perf_counter
+from typing import Any, Final
+
+from ..processes import wait_until
+from ..rows import analyze
+from ..statement_stats import read_statements, reset_statements
+from ..usage import exact_seconds, tree_seconds
+from .sites import Site
+
+#: Requests per turn on a persistent connection. The server caches a plan after five.
+_WARM_REQUESTS: Final = 6
+
+#: Jobs of the smallest burst: two for each thread.
+_SMALLEST_BURST: Final = 20
+
+#: Jobs per second of an overload, and the backlog that keeps a faster machine overloaded too.
+_OVERLOAD_RATE: Final = 6_000
+_OVERLOAD_BACKLOG: Final = 20_000
+
+_NEWEST: Final = "SELECT FROM jobs_active ORDER BY id DESC LIMIT 1"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cost:
+    """What one request or job cost, as the mean of a turn. Times in ms are CPU times."""
+
+    python_ms: float
+    server_ms: float
+    per_second: float
+    statements: list[dict[str, Any]]
+
+    @property
+    def cpu_ms(self) -> float:
+        """The time of Python and the server together."""
+        return self.python_ms + self.server_ms
+
+    @property
+    def calls(self) -> float:
+        """The number of statements, including ``BEGIN`` and ``COMMIT``."""
+        return float(sum(statement["calls"] for statement in self.statements))
+
+
+class Requests:
+    """Requests on new connections, or on a persistent one. Connecting doesn't count."""
+
+    def __init__(self, site: Site, name: str, *, is_persistent: bool = False) -> None:
+        self._site = site
+        self._name = name
+        self._is_persistent = is_persistent
+        self._backend = 0
+
+    def __call__(self) -> Cost:
+        """Measure a turn."""
+        site = self._site
+        if not self._backend or not self._is_persistent:
+            self._backend = site.call("connect")
+        times = _WARM_REQUESTS if self._is_persistent else 1
+        reset_statements(site.observer)
+        python = exact_seconds(site.web.pid)
+        server = exact_seconds(self._backend)
+        began = perf_counter()
+        site.call("request", self._name, times)
+        return Cost(
+            per_second=times / (perf_counter() - began),
+            python_ms=(exact_seconds(site.web.pid) - python) * 1000 / times,
+            server_ms=(exact_seconds(self._backend) - server) * 1000 / times,
+            statements=read_statements(site.observer, times),
+        )
+
+
+class Bursts:
+    """Bursts of jobs for the site's worker, each sized from the last to take about ``seconds``."""
+
+    def __init__(self, site: Site, option: str, *, seconds: float) -> None:
+        self._site = site
+        self._option = option
+        self._seconds = seconds
+        self._size = _SMALLEST_BURST
+
+    def warm_up(self, turns: int) -> None:
+        """Let the worker start and open its connections, and let the size settle."""
+        for _ in range(turns):
+            self()
+
+    def __call__(self) -> Cost:
+        """Measure a burst, from its commit until no job is left."""
+        site = self._site
+        size = self._size
+        site.call("stage", self._option, size)
+        reset_statements(site.observer)
+        python = tree_seconds(site.worker.pid)
+        server = self._server_seconds()
+        began = perf_counter()
+        site.call("commit")
+        wait_until(self._is_done, pause=0.015)
+        cost = Cost(
+            per_second=size / (perf_counter() - began),
+            python_ms=(tree_seconds(site.worker.pid) - python) * 1000 / size,
+            server_ms=(self._server_seconds() - server) * 1000 / size,
+            statements=read_statements(site.observer, size),
+        )
+        failed = site.count("jobs_completed WHERE status <> 'completed'")
+        assert not failed, f"Jobs failed ({self._option}), so the measurement is invalid."
+        self._size = max(_SMALLEST_BURST, round(cost.per_second * self._seconds))
+        return cost
+
+    def _is_done(self) -> bool:
+        assert self._site.worker.poll() is None, "The worker exited."
+        return not self._site.observer.execute(_NEWEST).rowcount
+
+    def _server_seconds(self) -> float:
+        # The whole server, because a handler's backend may exit before the turn ends.
+        observer = exact_seconds(self._site.observer.info.backend_pid)
+        return tree_seconds(self._site.source.server_pid) - observer
+
+
+class Overload:
+    """A backlog for 1,000 tenants that keeps being added to. The worker runs only in its turns."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        Bursts(site, "plain", seconds=0).warm_up(1)
+        site.worker.send_signal(signal.SIGSTOP)
+        self._finished = site.count("jobs_completed")
+
+    def __call__(self) -> float:
+        """Return the jobs per second that finish during one second of enqueues."""
+        site = self._site
+        site.call("stream", _OVERLOAD_BACKLOG - site.count("jobs_active"), 0)
+        analyze(site.observer)
+        began = perf_counter()
+        site.worker.send_signal(signal.SIGCONT)
+        site.call("stream", _OVERLOAD_RATE, 1)
+        site.worker.send_signal(signal.SIGSTOP)
+        seconds = perf_counter() - began
+        before = self._finished
+        self._finished = site.count("jobs_completed")
+        return max(1, self._finished - before) / seconds

@@ -1,0 +1,117 @@
+"""Copies of the ordinary site, each with its own database and processes."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from secrets import token_hex
+from tempfile import TemporaryFile
+
+import psycopg
+
+from ..database import database
+from ..processes import ask, python, running
+from ..statement_stats import track_statements
+
+_CHILD = python("-m", "benchmarks.ordinary.child")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Template:
+    """A checkout, and the URLs of its databases without and with 90 days of history."""
+
+    checkout: Path
+    server_url: str
+    server_pid: int
+    day_one_url: str
+    aged_url: str
+
+
+@contextmanager
+def template(checkout: Path, server_url: str, server_pid: int) -> Iterator[Template]:
+    """Build a checkout's databases once, because copying them is much faster."""
+
+    def run_child(command: str, url: str) -> None:
+        variables = os.environ | _variables(url)
+        subprocess.run([*_CHILD, command], cwd=checkout, env=variables, check=True)
+
+    with database(server_url, token_hex(4)) as day_one_url:
+        run_child("migrate", day_one_url)
+        with database(server_url, token_hex(4), template=day_one_url) as aged_url:
+            run_child("age", aged_url)
+            yield Template(
+                checkout=checkout,
+                server_url=server_url,
+                server_pid=server_pid,
+                day_one_url=day_one_url,
+                aged_url=aged_url,
+            )
+
+
+class Site:
+    """A copy of a template with a web process, as long as ``stack`` lasts.
+
+    Attributes:
+        observer: a connection whose statements and CPU time don't count.
+        worker: the worker's process, after ``start_worker``.
+    """
+
+    worker: subprocess.Popen[str]
+
+    def __init__(self, stack: ExitStack, source: Template, *, is_aged: bool = True) -> None:
+        self.source = source
+        self._stack = stack
+        original = source.aged_url if is_aged else source.day_one_url
+        url = stack.enter_context(database(source.server_url, token_hex(4), template=original))
+        self._variables = _variables(url)
+        self.observer = stack.enter_context(psycopg.connect(url, autocommit=True))
+        track_statements(self.observer)
+        web = running(
+            [*_CHILD, "serve"],
+            environment=self._variables,
+            output=subprocess.PIPE,
+            checkout=source.checkout,
+        )
+        self.web = stack.enter_context(web)
+
+    def start_worker(
+        self,
+        *options: str,
+        has_process_job: bool = True,
+        logs_jobs: bool = False,
+        prefix: Sequence[str] = (),
+    ) -> None:
+        """Start a worker, without waiting for it.
+
+        Args:
+            options: of ``pgjobs_worker``.
+            has_process_job: whether a job for the process pool is declared.
+            logs_jobs: whether it writes the default log, to a file.
+            prefix: the command that starts it, such as ``taskset``.
+        """
+        variables = self._variables | {
+            "BENCHMARK_PROCESS_JOB": str(has_process_job),
+            "BENCHMARK_LOG_LEVEL": "INFO" if logs_jobs else "ERROR",
+        }
+        log = self._stack.enter_context(TemporaryFile("w")) if logs_jobs else None  # noqa: SIM115
+        command = [*prefix, *python("-m", "django", "pgjobs_worker", *options)]
+        worker = running(command, environment=variables, output=log, checkout=self.source.checkout)
+        self.worker = self._stack.enter_context(worker)
+
+    def call(self, method: str, *arguments: object) -> int:
+        """Call a method of ``Web`` in the web process."""
+        return int(ask(self.web, json.dumps([method, *arguments])))
+
+    def count(self, rows: str) -> int:
+        """Count the rows of a table, which a ``WHERE`` clause may follow."""
+        ((found,),) = self.observer.execute(f"SELECT count(*) FROM {rows}")
+        return int(found)
+
+
+def _variables(url: str) -> dict[str, str]:
+    return {"DATABASE_URL": url, "DJANGO_SETTINGS_MODULE": "benchmarks.ordinary.settings"}
