@@ -1,4 +1,4 @@
-"""``mixed``: how long a short job waits while jobs of another name keep the worker busy."""
+"""``mixed``: how long a short job waits while other jobs keep the worker busy."""
 
 from __future__ import annotations
 
@@ -36,6 +36,7 @@ class Load(NamedTuple):
     jobs: int
     seconds: float
     processes: int = 0
+    tenant: int = 0
 
 
 CASES: Final = ("waits", "shares", "backfill")
@@ -48,6 +49,7 @@ _LOADS: Final = {
     "backfill of 4,000": Load(4_000, 0.05),
     "backfill of 100,000": Load(100_000, 0.05),
     "long jobs": Load(30, 20),
+    "another tenant's long jobs": Load(30, 20, tenant=1),
 }
 
 #: Seconds between two short jobs. Random, so that they don't align with polling.
@@ -68,6 +70,9 @@ def _measure_waits(context: Context) -> None:
             for entry in working(entries):
                 # It has no process pool.
                 if load.processes and entry.peer.name == "procrastinate":
+                    continue
+                # The others have no tenants.
+                if load.tenant and entry.peer.name != OURS[0].name:
                     continue
                 with entry.guarded(), entry.program.copy(context.server_url) as program:
                     row = {"load": name, "queue": entry.peer.name, **entry.versions}

@@ -16,6 +16,9 @@ SECONDS: Final = float(os.environ.get("BENCHMARK_LOAD_SECONDS", "0"))
 #: The size of the process pool that runs them, or 0 for the worker's ordinary ten slots.
 PROCESSES: Final = int(os.environ.get("BENCHMARK_LOAD_PROCESSES", "0"))
 
+#: Their tenant, or 0. If they have one, the short jobs have their name and another tenant.
+TENANT: Final = int(os.environ.get("BENCHMARK_LOAD_TENANT", "0"))
+
 _NAP: Final = 0.05
 
 

@@ -7,10 +7,14 @@ from time import sleep
 from django_pgjobs import job
 
 from ..load import PROCESSES, naps
+from ..probe import note_start
 
 
 @job(pool="processes" if PROCESSES else "threads")
-def occupy() -> None:
-    """Keep a slot busy."""
+def occupy(*, sent_at: float | None = None) -> None:
+    """Keep a slot busy. With ``sent_at``, only record how long the job waited."""
+    if sent_at is not None:
+        note_start(sent_at)
+        return
     for seconds in naps():
         sleep(seconds)

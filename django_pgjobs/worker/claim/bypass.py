@@ -256,7 +256,7 @@ class Bypass:
         """Plan one job for a full pool, of a name that holds no slot and isn't known to be slow.
 
         A pool that is moving will soon have room. So it gets only one such job for each search,
-        and none that has never run.
+        and none that has never run. If there is no such name, a tenant may get a spare thread.
         """
         capacity = self.context.capacity
         eligible = lines[:1] if self.context.order.is_strict else lines
@@ -271,10 +271,27 @@ class Bypass:
                 if not (load.names[job.job_name] or capacity.loads[lane].names[job.job_name])
                 and load.times.seconds_of(job.job_name, 0.0 if load.is_stalled else inf) < SLOW
             ]
+            if not jobs and lane == SPARE:
+                jobs = self._find_jobs_of_unserved_tenants(line)
             lowest = self._find_priority_to_go_first(line) if jobs and lane != SPARE else -inf
             if jobs := [job for job in jobs if job.priority >= lowest]:
                 return _Plan(line._replace(rivals=jobs), shares_slots=True, express_lane=lane)
         return None
+
+    def _find_jobs_of_unserved_tenants(self, line: _Line) -> list[NextJob]:
+        """Return the next jobs of the tenants that hold no thread, if one may take a spare.
+
+        These jobs may be long, so they leave the last spare thread to the names of short ones.
+        """
+        loads = self.context.capacity.loads
+        if loads[SPARE].free <= 1 or not loads[line.pool].is_stalled:
+            return []
+        served = {
+            attempt.job.tenant_id
+            for attempt in self.context.all_attempts()
+            if attempt.pool in {line.pool, SPARE}
+        }
+        return [job for job in line.rivals if job.tenant_id not in served]
 
     def _find_priority_to_go_first(self, line: _Line) -> float:
         """Return what it takes to go ahead of the prefetched jobs. Only one job at a time does."""
