@@ -23,6 +23,9 @@ PREFETCH_SECONDS: Final = 0.075
 #: worker. Much longer than PREFETCH_SECONDS, because on a busy machine any job can be slow.
 MAX_PREFETCH_WAIT: Final = 1.0
 
+#: Seconds after which a pool that gets and finishes no job is idle. See claim/idle_pools.py.
+IDLE_AFTER: Final = 0.25
+
 #: Weight of the newest run in the moving average.
 _NEWEST: Final = 0.05
 
@@ -108,6 +111,7 @@ class Load:
         taken: The slots that they keep busy. See ``jobs_per_slot``.
         moved_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
+        claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
     """
 
     size: int
@@ -120,6 +124,11 @@ class Load:
     moved_at: float = 0.0
     prefetches: bool = True
     payload_bytes: int = 1
+    claimed_at: float = 0.0
+
+    def note_claim(self) -> None:
+        """Note that an ordinary claim has found jobs for this pool."""
+        self.claimed_at = monotonic()
 
     def note_payloads(self, average: int) -> None:
         """Note the payload size of a claim. One claim of small jobs doesn't undo a large one."""
@@ -155,6 +164,11 @@ class Load:
     def free(self) -> int:
         """How many more jobs could start right away."""
         return max(0, self.size - self.in_flight)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if the pool has a free slot, and no job has come or gone for a while."""
+        return self.free > 0 and monotonic() - max(self.moved_at, self.claimed_at) > IDLE_AFTER
 
     @property
     def is_stalled(self) -> bool:
@@ -223,7 +237,8 @@ class Capacity:
     here. While the worker is drained or about to restart (``is_draining``), no queue has room.
 
     An ``occasional`` pool counts only when it is full, or a nightly command would limit every
-    claim from its queue to the number of processes.
+    claim from its queue to the number of processes. The same goes for the ``room`` of the
+    ``idle_pools``, which the claimer sets.
     """
 
     def __init__(
@@ -235,6 +250,7 @@ class Capacity:
         occasional: Collection[str] = (),
     ) -> None:
         self._occasional = occasional
+        self.idle_pools: Collection[str] = ()
         self.is_draining = False
         times = NameTimes()
         self.loads = {
@@ -263,7 +279,7 @@ class Capacity:
         """Return how many jobs to claim from ``queue``."""
         if self.is_draining:
             return 0
-        return min((load.room for load in self._loads_of(queue)), default=0)
+        return min((load.room for load in self._loads_of(queue, self.idle_pools)), default=0)
 
     def room_in(self, pool: str) -> int:
         """Return how many jobs to claim by name for ``pool``."""
@@ -312,11 +328,13 @@ class Capacity:
                 queues = (queues & self._known) - self._queues[pool]
         return queues
 
-    def _loads_of(self, queue: str) -> Iterator[Load]:
+    def _loads_of(self, queue: str, idle: Collection[str] = ()) -> Iterator[Load]:
         # An undeclared queue can hold jobs for any pool.
         pools = self._pools.get(queue) or self.used
-        ignored = {pool for pool in self._occasional if pool in pools and self.loads[pool].free}
-        return (self.loads[pool] for pool in pools - ignored or pools)
+        for optional in (self._occasional, idle):
+            ignored = {pool for pool in optional if pool in pools and self.loads[pool].free}
+            pools = pools - ignored or pools
+        return (self.loads[pool] for pool in pools)
 
 
 class Turns:

@@ -127,6 +127,13 @@ class Admission:
                 keep_debounced(connection, starting)
         return admitted
 
+    def requeue(self, connection: Connection, jobs: list[ClaimedJob]) -> None:
+        """Undo the claims of jobs of one queue before any gate counts them, for other workers."""
+        self._block(connection, jobs, {})
+        if debounced := self.declared.debounced:
+            update_outdated(connection, [job.id for job in jobs if job.job_name in debounced])
+        self.unblocker.wake_others(connection, jobs[0].queue_name, len(jobs))
+
     def _without_late(self, connection: Connection, jobs: list[ClaimedJob]) -> list[ClaimedJob]:
         """Cancel the jobs that should be gone by now, without an attempt. Return the rest."""
         # Children that cancel(children=True) couldn't see.

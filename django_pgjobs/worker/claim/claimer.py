@@ -32,6 +32,7 @@ from .caps import CapSlots
 from .chores import ExhaustionWatch, OrphanedClaims
 from .chunks import Chunks
 from .finder import WorkFinder
+from .idle_pools import IdlePools
 from .idleness import FULL_AFTER, POLL_EVERY, Sleeper
 from .mail import let_mail_overtake
 from .queue_order import EMPTY_FOR
@@ -107,6 +108,7 @@ class Claimer(ServiceThread):
         self._exhaustion = ExhaustionWatch(context.in_flight, context.capacity)
         self._bypass = Bypass(context, finder)
         self._caps = CapSlots(context, self._walker)
+        self._idle_pools = IdlePools(context)
         self._sleeper = Sleeper(context, self._bypass)
         self._state = State.BUSY
         self._notified: set[str] = set()
@@ -227,6 +229,7 @@ class Claimer(ServiceThread):
 
     def _claim_in_order(self) -> list[ClaimedJob]:
         expects = self._state is not State.BUSY
+        self._idle_pools.before_claim()
         jobs = self._walker.claim(
             self._session.connection,
             self._context.settings.claim_batch_size,
@@ -234,7 +237,12 @@ class Claimer(ServiceThread):
             is_hurried=self._caps.needs_refill,
             expects=expects,
         )
-        if jobs and expects and self._walker.walks[jobs[0].queue_name].is_drained:
+        if surplus := self._idle_pools.after_claim(jobs):
+            self._admission.requeue(self._session.connection, surplus)
+            self._order.note_refilled(jobs[0].queue_name)
+            self._note_undone(surplus)
+            jobs = _without(jobs, surplus)
+        elif jobs and expects and self._walker.walks[jobs[0].queue_name].is_drained:
             self._order.note_drained(jobs[0].queue_name)
             self.finder.note_next_job(self._walker.next_due)
         elif jobs:
@@ -256,11 +264,7 @@ class Claimer(ServiceThread):
         if admitted:
             self._bypass.futile.clear()
         if len(admitted) < len(jobs):
-            # Some of the others may be pending again, and their tenants have slots to refill.
-            self._state = State.BUSY
-            running = {job.id for job in admitted}
-            tenants = {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
-            self._context.in_flight.note_below_caps(tenants)
+            self._note_undone(_without(jobs, admitted))
         if self._sleeper.is_marked:
             # Release the GIL briefly, or handlers would start only after the next statement.
             self._stopping.wait(_HEAD_START)
@@ -268,6 +272,11 @@ class Claimer(ServiceThread):
         if self._sleeper.should_withdraw():
             self._sleeper.withdraw()
         self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
+
+    def _note_undone(self, jobs: list[ClaimedJob]) -> None:
+        """Keep claiming: these jobs may be pending again, and their tenants have free slots."""
+        self._state = State.BUSY
+        self._context.in_flight.note_below_caps({job.tenant_id for job in jobs if job.is_capped})
 
     def _continue_after_jobs(self) -> None:
         """Sleep if the claim has taken all the jobs there are, or else prepare for the next."""
@@ -331,3 +340,8 @@ class Claimer(ServiceThread):
     def _before_end(self) -> None:
         self._sleeper.withdraw()
         self._orphans.release_if_due(self._session, self._context.in_flight)
+
+
+def _without(jobs: list[ClaimedJob], others: list[ClaimedJob]) -> list[ClaimedJob]:
+    ids = {job.id for job in others}
+    return [job for job in jobs if job.id not in ids]
