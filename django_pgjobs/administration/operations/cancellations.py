@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 from itertools import chain
 from secrets import token_urlsafe
-from time import monotonic, sleep
 from typing import Final
 
 from django.db import transaction
@@ -33,14 +32,19 @@ from ..all_shards import on_shards_of_jobs
 from ..filters import UnfinishedFilter, require_selection
 from .reasons import as_reason, attribution
 from .results import IterableResult, Result
-from .selection import find_batches, retry_locked, wanted_ids, within_reach
+from .selection import (
+    LOCK_TIMEOUT,
+    find_batches,
+    outlast_locks,
+    retry_locked,
+    wanted_ids,
+    within_reach,
+)
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 
-#: Seconds that a cancellation waits for a locked job, for a redrive, and between its tries.
-_LOCK_TIMEOUT: Final = 1.0
+#: Seconds that a cancellation waits for a redrive.
 _REDRIVE_TIMEOUT: Final = 10.0
-_PAUSE: Final = 0.05
 
 #: When to look once more for late children: a shard can't tell when another one's attempt ends.
 _LAST_SWEEP: Final = timedelta(days=1)
@@ -81,9 +85,10 @@ def cancel_because(actor: Actor, ids: Iterable[int], cause: Cause, *, reason: st
     wanted = wanted_ids(ids)
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
-    answers = _outlast_locks(
+    answers = outlast_locks(
         within_reach(actor, wanted),
         lambda missing: _cancel(actor, dict.fromkeys(missing, cause), text, reason),
+        _find_timeouts,
     )
     return _report(wanted, answers)
 
@@ -99,22 +104,12 @@ def _report(wanted: Iterable[JobId], answers: dict[JobId, CancelledJob]) -> Canc
     )
 
 
-def _outlast_locks(
-    ids: list[JobId], change: Callable[[list[JobId]], list[CancelledJob]]
-) -> dict[JobId, CancelledJob]:
-    """Cancel jobs, and try again for those that a claim, a heartbeat or a redrive has locked.
-
-    This polls, because the caller's transaction may hold row locks and must not wait for more.
-    """
-    answers, started = retry_locked(ids, change), monotonic()
-    while missed := set(ids) - answers.keys():
-        contended = find_contended(get_connection(), missed)
-        answers |= retry_locked(list(contended), change)
-        timeout = _REDRIVE_TIMEOUT if any(contended.values()) else _LOCK_TIMEOUT
-        if contended.keys() <= answers.keys() or monotonic() - started > timeout:
-            break
-        sleep(_PAUSE)
-    return answers
+def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:
+    contended = find_contended(get_connection(), missed)
+    return {
+        job_id: _REDRIVE_TIMEOUT if is_redriving else LOCK_TIMEOUT
+        for job_id, is_redriving in contended.items()
+    }
 
 
 def send_cancelled(ids: list[JobId]) -> None:

@@ -34,7 +34,7 @@ from ..renaming import DUPLICATE, plan_renames
 from .reasons import check_reason
 from .redrives import KeyLocked, keys_unlocked
 from .results import Result
-from .selection import find_batches, retry_locked, wanted_ids, within_reach
+from .selection import find_batches, lock_timeouts, outlast_locks, wanted_ids, within_reach
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
 
@@ -80,8 +80,10 @@ def move(
     check_reason(reason)
     target = check_destination(queue, job)
     wanted = wanted_ids(ids)
-    found = retry_locked(
-        within_reach(actor, wanted), lambda missing: _move(actor, missing, queue, target, reason)
+    found = outlast_locks(
+        within_reach(actor, wanted),
+        lambda missing: _move(actor, missing, queue, target, reason),
+        lambda missing: lock_timeouts(movable(missing, target)),
     )
     done = {job_id: one for job_id, one in found.items() if one.is_moved or one.refusal}
     return JobMove(

@@ -10,6 +10,7 @@ from django.db import transaction
 from ...conf import get_connection
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
+from ...models import ActiveJob
 from ...parsing import plain
 from ...store.administer import AffectedJob, prioritize_jobs
 from ...store.execute import JobId
@@ -18,7 +19,7 @@ from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
-from .selection import retry_locked, wanted_ids, within_reach
+from .selection import lock_timeouts, outlast_locks, wanted_ids, within_reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +53,10 @@ def prioritize(
     for problem in priority_problems(priority):
         raise OperationError(problem)
     wanted = wanted_ids(ids)
-    answers = retry_locked(
-        within_reach(actor, wanted), lambda missing: _prioritize(actor, missing, priority, reason)
+    answers = outlast_locks(
+        within_reach(actor, wanted),
+        lambda missing: _prioritize(actor, missing, priority, reason),
+        lambda missing: lock_timeouts(ActiveJob.objects.filter(pk__in=missing)),
     )
     return Prioritization(
         changed=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]

@@ -6,9 +6,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from django.db import transaction
+from django.db import OperationalError, transaction
+from psycopg.errors import DeadlockDetected
 
 from ...conf import get_connection
+from ...models import ActiveJob, CompletedJob
 from ...producer.gates.unblocking import cancel_superseded
 from ...store.administer import AffectedJob
 from ...store.erasure import purge_jobs
@@ -20,9 +22,11 @@ from ..filters import JobFilter, require_selection
 from ..privacy.purged_tasks import prepare_purge
 from .reasons import check_reason
 from .results import Result
-from .selection import find_batches, retry_locked, wanted_ids, within_reach
+from .selection import find_batches, lock_timeouts, outlast_locks, wanted_ids, within_reach
 
 PURGE_JOB: Final = "django_pgjobs.purge_job"
+
+_DEADLOCK_RETRIES: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,8 +56,10 @@ def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
     require(actor, PURGE_JOB)
     check_reason(reason)
     wanted = wanted_ids(ids)
-    answers = retry_locked(
-        within_reach(actor, wanted), lambda missing: _purge(actor, missing, reason)
+    answers = outlast_locks(
+        within_reach(actor, wanted),
+        lambda missing: _purge_with_retries(actor, missing, reason),
+        _find_timeouts,
     )
     return Purge(
         purged=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]
@@ -69,6 +75,23 @@ def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterato
     require(actor, PURGE_JOB)
     require_selection(wanted)
     return (purge(actor, part, reason=reason) for part in find_batches(actor, wanted))
+
+
+def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:
+    waiting = ActiveJob.objects.filter(pk__in=missed, locked_at=None)
+    finished = CompletedJob.objects.filter(pk__in=missed)
+    return lock_timeouts(waiting) | lock_timeouts(finished)
+
+
+def _purge_with_retries(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
+    """Retry a deadlock: purges of related jobs write their shared rows in no fixed order."""
+    for _ in range(_DEADLOCK_RETRIES):
+        try:
+            return _purge(actor, ids, reason)
+        except OperationalError as error:
+            if not isinstance(error.__cause__, DeadlockDetected):
+                raise
+    return _purge(actor, ids, reason)
 
 
 def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:

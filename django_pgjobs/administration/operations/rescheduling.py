@@ -12,6 +12,8 @@ from django.db import connections, transaction
 
 from ...conf import get_settings
 from ...exceptions import InvalidOption, OperationError
+from ...models import ActiveJob
+from ...models.steps import is_waiting
 from ...parsing import Duration
 from ...producer.gates.after_commit import unblock_after_commit
 from ...producer.options import EnqueueOptions, aware
@@ -23,7 +25,7 @@ from ..access.audit import record_jobs
 from ..all_shards import on_shards_of_jobs
 from .reasons import check_reason
 from .results import Result
-from .selection import retry_locked, wanted_ids, within_reach
+from .selection import lock_timeouts, outlast_locks, wanted_ids, within_reach
 
 RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
 
@@ -71,9 +73,10 @@ def reschedule(
     wanted = wanted_ids(ids)
     options = _options(at, delay)
     instant = None if options.at is None else aware(options.at)
-    answers = retry_locked(
+    answers = outlast_locks(
         within_reach(actor, wanted),
         lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
+        _find_timeouts,
     )
     return Rescheduling(
         rescheduled=[job_id for job_id in answers if answers[job_id].is_rescheduled],
@@ -97,6 +100,10 @@ def _reschedule(
         wake_queues(connection, pending)
         unblock_after_commit(job.gate for job in found if job.gate is not None)
     return found
+
+
+def _find_timeouts(missed: list[JobId]) -> dict[JobId, float]:
+    return lock_timeouts(ActiveJob.objects.filter(~is_waiting(), pk__in=missed, locked_at=None))
 
 
 def _options(at: datetime | str | None, delay: Duration | None) -> EnqueueOptions:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
-from typing import Final, TypeVar, cast, overload
+from typing import Any, Final, TypeVar, cast, overload
 
 from django.db import connections
+from django.db.models import QuerySet
 
 from ...conf import get_connection
 from ...exceptions import OperationError, ShardUnavailable
@@ -34,6 +35,10 @@ BATCH: Final = 1_000
 
 #: The maximum number of tries to change jobs whose rows another session has locked.
 _TRIES: Final = 5
+
+#: Seconds that an operation waits for a locked job, and between its tries.
+LOCK_TIMEOUT: Final = 1.0
+_PAUSE: Final = 0.05
 
 Part = TypeVar("Part")
 
@@ -120,6 +125,36 @@ def retry_locked(
         if not found:
             break
     return answers
+
+
+def outlast_locks(
+    ids: Sequence[JobId],
+    change: Callable[[list[JobId]], Sequence[Answer]],
+    find_timeouts: Callable[[list[JobId]], Mapping[JobId, float]],
+) -> dict[JobId, Answer]:
+    """Like ``retry_locked``, but wait for a brief lock, such as a claim's or a heartbeat's.
+
+    This polls, because the caller's transaction may hold row locks and must not wait for more.
+
+    Args:
+        find_timeouts: given the missed jobs, returns those that the change applies to, each with
+            the seconds to wait for it.
+    """
+    answers = retry_locked(ids, change)
+    started = time.monotonic()
+    while missed := [job_id for job_id in ids if job_id not in answers]:
+        timeouts = find_timeouts(missed)
+        answers |= retry_locked(list(timeouts), change)
+        waited = time.monotonic() - started
+        if timeouts.keys() <= answers.keys() or waited > max(timeouts.values()):
+            break
+        time.sleep(_PAUSE)
+    return answers
+
+
+def lock_timeouts(jobs: QuerySet[Any]) -> dict[JobId, float]:
+    """Return the usual timeout of ``outlast_locks`` for each of the jobs."""
+    return dict.fromkeys(jobs.values_list("pk", flat=True), LOCK_TIMEOUT)
 
 
 def throttled(
