@@ -89,7 +89,7 @@ def send(prepared: PreparedJob) -> None:
         with on_common_shard([job]):
             transaction.on_commit(partial(_publish_or_enqueue, job), using=get_settings().database)
     else:
-        enqueue_one(job, checks_former_names=False)
+        enqueue_one(job)
 
 
 @sync_and_async_middleware
@@ -168,7 +168,7 @@ def _publish_or_enqueue(job: NewJob) -> None:
     key = f"celery-{uid}"
     job = replace(job, meta=encode(json.loads(job.meta or "{}") | {UID: uid}))
     if not _publish(job, key):
-        enqueue_one(replace(job, idempotency_key=key), checks_former_names=False)
+        enqueue_one(replace(job, idempotency_key=key))
 
 
 def _publish(job: NewJob, key: str) -> bool:

@@ -123,19 +123,18 @@ def _offloaded(payload: str, definition: JobDefinition) -> str:
         raise PayloadNotStored(f"{definition.name} was not enqueued. {error}") from error
 
 
-def enqueue_one(job: NewJob, *, checks_former_names: bool = True) -> EnqueuedJob:
+def enqueue_one(job: NewJob) -> EnqueuedJob:
     """Insert one job in the caller's transaction.
 
     A key that is taken never aborts that transaction. The call waits for the transaction that
-    holds the key, and returns the existing job. Without ``checks_former_names``, a renamed job
-    may take the fast path, which looks for its key only under its current name.
+    holds the key, and returns the existing job.
 
     Raises:
         EnqueueError: the job that holds the key was never found.
         django.db.OperationalError: a serialization failure. At REPEATABLE READ a key may be
             taken by a job that the transaction cannot see.
     """
-    if not fits_fast_path(job, checks_former_names=checks_former_names):
+    if not fits_fast_path(job):
         return enqueue_all([job])[0]
     with on_common_shard([job]) if get_settings().shards else nullcontext():
         with fast_enqueue(job, block=partial(_savepoint_if_grouped, job)) as inserted:

@@ -37,11 +37,11 @@ from .web_requests import note_enqueue
 _Scope = Callable[[], AbstractContextManager[None]]
 
 
-def fits_fast_path(job: NewJob, *, checks_former_names: bool) -> bool:
+def fits_fast_path(job: NewJob) -> bool:
     """Return whether one statement can write a job, leaving its key to the unique index."""
     if job.is_linked or job.key_policy or job.may_be_next_run or job.may_repeat_caller:
         return False
-    return not (checks_former_names and aliases_of(job))
+    return not aliases_of(job)
 
 
 @contextmanager

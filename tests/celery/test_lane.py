@@ -350,3 +350,17 @@ def test_jobs_stay_during_a_memory_alarm(lane):
         send(echo.prepare(2))
 
     assert ActiveJob.objects.count() == 2
+
+
+@pytest.mark.parametrize(("order", "jobs"), [(1, 1), (2, 2)])
+def test_send_finds_a_unique_job_under_its_former_name(declare, order, jobs):
+    @declare(name="new", former_names=["old"], unique_by="order")
+    def ship(order):
+        pass
+
+    ship.enqueue(order=1)
+    ActiveJob.objects.update(job_name="old")
+
+    send(ship.prepare(order=order))
+
+    assert ActiveJob.objects.count() == jobs
