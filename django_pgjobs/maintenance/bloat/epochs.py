@@ -81,6 +81,7 @@ class EpochKeeper:
             or after.waiting_floor > NO_FLOOR
             or self._waiting.is_rising
             or self._pending.has_late_writers
+            or self._running.must_scan_all
         )
         return Report(
             touched=[*running, *pending],
@@ -113,6 +114,11 @@ class RunningEpochs:
     _age: Age = field(default_factory=Age, init=False)
     _claims: frozenset[str] | None = field(default=None, init=False)
 
+    @property
+    def must_scan_all(self) -> bool:
+        """Whether there may be rows below the lowest epoch."""
+        return self._claims is None
+
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
     ) -> list[JobId]:
@@ -127,7 +133,7 @@ class RunningEpochs:
             self._claims = list_claims(connection)
             self._age.restart(epochs)
         moved = restamp_running(connection, limit=batch_size, from_epoch=lowest)
-        if lowest == 0 and len(moved) == batch_size:
+        if moved.may_have_left_rows(below=epochs.running_epoch_low):
             # The next step must scan all epochs again.
             self._claims = None
         elif epochs.running_epoch_low < newest and len(moved) < batch_size:

@@ -214,7 +214,7 @@ class PendingEpochs:
         oldest = min([epochs.epoch_low, *self._late.written(connection)])
         moved = restamp_pending(connection, limit=batch_size, from_epoch=oldest)
         is_full = len(moved) >= batch_size
-        if is_full and oldest < epochs.epoch_low:
+        if moved.may_have_left_rows(below=epochs.epoch_low):
             self._late.recheck(oldest)
         if epochs.epoch_low < newest and not is_full and raise_epoch_low(connection, epoch=newest):
             self._is_long = None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..execute import Executor, JobId, fetch_row, fetch_value, fetch_values
+from ..execute import Executor, JobId, fetch_row, fetch_rows, fetch_value, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +46,29 @@ class Floors:
     floors: int
 
 
+@dataclass(frozen=True, slots=True)
+class Stray:
+    """A row that was found outside the newest epoch."""
+
+    id: JobId
+    epoch: int
+    is_moved: bool
+
+
+class Restamped(list[JobId]):
+    """The ids of the rows that a scan has moved to the newest epoch."""
+
+    def __init__(self, strays: list[Stray], limit: int) -> None:
+        super().__init__(stray.id for stray in strays if stray.is_moved)
+        self._strays = strays
+        self._is_full = len(strays) >= limit
+
+    def may_have_left_rows(self, *, below: int) -> bool:
+        """Return whether the scan has skipped a row below an epoch, or may have stopped there."""
+        older = [stray for stray in self._strays if stray.epoch < below]
+        return any(self._is_full or not stray.is_moved for stray in older)
+
+
 def read_epochs(connection: Executor) -> Epochs:
     """Return the positions of epochs and horizon."""
     return fetch_row(connection, "epochs/read_epochs", {}, Epochs)
@@ -61,16 +84,16 @@ def move_running_epoch(connection: Executor) -> int:
     return int(fetch_value(connection, "epochs/move_running_epoch", {}))
 
 
-def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
+def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
     """Move rows that claims cannot see to the newest epoch."""
     params = {"limit": limit, "from_epoch": from_epoch}
-    return fetch_values(connection, "epochs/restamp_pending", params)
+    return Restamped(fetch_rows(connection, "epochs/restamp_pending", params, Stray), limit)
 
 
-def restamp_running(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
+def restamp_running(connection: Executor, *, limit: int, from_epoch: int = 0) -> Restamped:
     """Move rows of other epochs to the newest."""
     params = {"limit": limit, "from_epoch": from_epoch}
-    return fetch_values(connection, "epochs/restamp_running", params)
+    return Restamped(fetch_rows(connection, "epochs/restamp_running", params, Stray), limit)
 
 
 def list_writers(connection: Executor) -> frozenset[str]:

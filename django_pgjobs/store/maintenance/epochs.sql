@@ -81,7 +81,7 @@ FROM jobs_running_epoch
 -- This covers rows in old epochs, rows committed into an epoch after it closed, and rows in an epoch that
 -- does not exist yet (after a backup was restored without its sequences).
 --
--- Returns `id` of each row moved.
+-- Returns `id` and the old `epoch` of each row found, and `is_moved`: false if it was locked or has changed.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_claim
 WITH RECURSIVE place AS MATERIALIZED (
@@ -99,9 +99,9 @@ begun AS (
 -- Three kinds of rows: those in closed epochs (in a kept epoch, only those before their floor or without
 -- one), those in live epochs other than the newest, and those in future epochs.
 stray AS MATERIALIZED (
-    SELECT strays.id
+    SELECT strays.id, strays.epoch
     FROM (
-        SELECT lost.id
+        SELECT lost.id, lost.epoch
         FROM place
         CROSS JOIN begun
         LEFT JOIN kept_epochs ON kept_epochs.epoch = begun.epoch
@@ -116,7 +116,7 @@ stray AS MATERIALIZED (
             LIMIT 1
         ) AS floor ON true
         CROSS JOIN LATERAL (
-            SELECT jobs_active.id
+            SELECT jobs_active.id, jobs_active.epoch
             FROM jobs_active
             WHERE @is_pending_in(jobs_active, begun.epoch, begun.queue_name, begun.tenant_id)
                 AND (jobs_active.claim_order, jobs_active.id) >= (begun.claim_order, begun.id)
@@ -128,10 +128,10 @@ stray AS MATERIALIZED (
             LIMIT %(limit)s::integer
         ) AS lost
         UNION ALL
-        SELECT behind.id
+        SELECT behind.id, behind.epoch
         FROM place
         CROSS JOIN LATERAL (
-            SELECT jobs_active.id
+            SELECT jobs_active.id, jobs_active.epoch
             FROM jobs_active
             WHERE jobs_active.epoch >= greatest(place.oldest, %(from_epoch)s::bigint)
                 AND jobs_active.epoch < place.newest
@@ -140,10 +140,10 @@ stray AS MATERIALIZED (
             LIMIT %(limit)s::integer
         ) AS behind
         UNION ALL
-        SELECT ahead.id
+        SELECT ahead.id, ahead.epoch
         FROM place
         CROSS JOIN LATERAL (
-            SELECT jobs_active.id
+            SELECT jobs_active.id, jobs_active.epoch
             FROM jobs_active
             WHERE jobs_active.epoch > place.newest
                 AND jobs_active.status = 'pending'
@@ -157,13 +157,19 @@ held AS MATERIALIZED (
     SELECT job.id
     FROM stray
     CROSS JOIN LATERAL @try_lock_if(stray.id, @has_status(jobs_active, 'pending')) AS job
+),
+moved AS (
+    UPDATE jobs_active
+    SET epoch = (SELECT place.newest FROM place)
+    FROM held
+    WHERE @has_id(jobs_active, held.id)
+        AND @has_status(jobs_active, 'pending')
+    RETURNING jobs_active.id
 )
-UPDATE jobs_active
-SET epoch = (SELECT place.newest FROM place)
-FROM held
-WHERE @has_id(jobs_active, held.id)
-    AND @has_status(jobs_active, 'pending')
-RETURNING jobs_active.id
+SELECT stray.id,
+    stray.epoch,
+    stray.id = ANY (ARRAY(SELECT moved.id FROM moved)) AS is_moved
+FROM stray
 
 
 -- epochs/restamp_running: move up to `limit` running rows of other epochs to the newest.
@@ -171,15 +177,15 @@ RETURNING jobs_active.id
 -- limit       int     at least 1
 -- from_epoch  bigint  skip older epochs, because scanning one reads all its dead entries
 --
--- Returns `id` of each row moved.
+-- Returns `id` and the old `epoch` of each row found, and `is_moved`: false if it was locked or has changed.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_running
 WITH stray AS MATERIALIZED (
-    SELECT strays.id
+    SELECT strays.id, strays.epoch
     FROM jobs_running_epoch AS newest
     CROSS JOIN LATERAL (
         (
-            SELECT jobs_active.id
+            SELECT jobs_active.id, jobs_active.epoch
             FROM jobs_active
             WHERE jobs_active.epoch >= %(from_epoch)s::bigint
                 AND jobs_active.epoch < newest.last_value
@@ -189,7 +195,7 @@ WITH stray AS MATERIALIZED (
         )
         UNION ALL
         (
-            SELECT jobs_active.id
+            SELECT jobs_active.id, jobs_active.epoch
             FROM jobs_active
             WHERE jobs_active.epoch > newest.last_value
                 AND jobs_active.locked_at IS NOT NULL
@@ -203,13 +209,19 @@ held AS MATERIALIZED (
     SELECT job.id
     FROM stray
     CROSS JOIN LATERAL @try_lock_if(stray.id, jobs_active.status = 'running') AS job
+),
+moved AS (
+    UPDATE jobs_active
+    SET epoch = (SELECT jobs_running_epoch.last_value FROM jobs_running_epoch)
+    FROM held
+    WHERE @has_id(jobs_active, held.id)
+        AND jobs_active.status = 'running'
+    RETURNING jobs_active.id
 )
-UPDATE jobs_active
-SET epoch = (SELECT jobs_running_epoch.last_value FROM jobs_running_epoch)
-FROM held
-WHERE @has_id(jobs_active, held.id)
-    AND jobs_active.status = 'running'
-RETURNING jobs_active.id
+SELECT stray.id,
+    stray.epoch,
+    stray.id = ANY (ARRAY(SELECT moved.id FROM moved)) AS is_moved
+FROM stray
 
 
 -- epochs/list_writers: list the transactions that may still write into an old epoch.
