@@ -7,8 +7,9 @@ from datetime import timedelta
 from typing import Any, Final
 
 from ..definitions.attempts.context import JobContext, is_final_error
-from ..definitions.attempts.errors import class_path, fingerprint_of, message_of, traceback_of
+from ..definitions.attempts.errors import class_path, fingerprint_of, traceback_of
 from ..definitions.attempts.lifecycle import Lifecycle
+from ..definitions.attempts.stderr import message_without_arguments
 from ..outcomes import Snooze
 from ..states import EXPECTED
 from ..store.finish import Ending
@@ -55,7 +56,7 @@ class TaskLifecycle(Lifecycle):
         return replace(
             ending,
             error_class=class_path(error.error),
-            error_message=message_of(error.error),
+            error_message=message_without_arguments(error.error),
             traceback=traceback_of(error.error),
             fingerprint=fingerprint_of(error.error),
             payload=error.payload,

@@ -1,20 +1,47 @@
-"""Add a failed program's stderr to a traceback, which otherwise has only its exit code."""
+"""A failed program's error: its arguments and stderr go into the traceback, not the message."""
 
 from __future__ import annotations
 
+import os
+import re
+from contextlib import suppress
 from subprocess import CalledProcessError, TimeoutExpired
 from textwrap import indent
-from typing import Final
+from typing import Any, Final
 
 from ..arguments.masking import mask_text
 from ..registry import registry
 from ..steps.values import is_encrypted
 from .context import JobContext
-from .errors import MAX_TRACEBACK, chain_of, storable
+from .errors import MAX_MESSAGE, MAX_TRACEBACK, chain_of, message_of, storable
 
 #: Characters kept from the end. More are masked first, so that the cut exposes no secret.
 _KEPT: Final = 2_000
 _MASKED: Final = 16_000
+
+#: The first word of a command, unless it is shell syntax such as ``PASSWORD=…``.
+_PROGRAM: Final = re.compile(r"[\w./+-]+(?=\s|$)")
+
+
+def message_without_arguments(error: BaseException) -> str:
+    """Return an error's message, with only the program's name in place of a command line.
+
+    Arguments can be secret, and sites show the message to their users. The traceback has them.
+    """
+    if isinstance(error, CalledProcessError | TimeoutExpired):
+        # A subclass may lack the attribute, or have a __str__() that raises.
+        with suppress(Exception):
+            text = str(error).replace(
+                f"Command '{error.cmd}'", f"Command '{_program_of(error.cmd)}'"
+            )
+            return storable(text, MAX_MESSAGE)
+    return message_of(error)
+
+
+def _program_of(command: Any) -> str:
+    start = command[0] if isinstance(command, list | tuple) else command
+    match = _PROGRAM.match(os.fsdecode(start))
+    return match[0] if match else "…"
 
 
 def with_stderr(traceback: str, error: BaseException, context: JobContext) -> str:

@@ -33,7 +33,7 @@ from ....definitions.attempts.faults import extended_attempts, fault_of
 from ....definitions.attempts.free_retries import UNBUILT, count_retry, slowdown
 from ....definitions.attempts.refusals import describe_unbuilt
 from ....definitions.attempts.shutdowns import is_caused_by_shutdown, wait_for_shutdown
-from ....definitions.attempts.stderr import with_stderr
+from ....definitions.attempts.stderr import message_without_arguments, with_stderr
 from ....definitions.definition import JobDefinition
 from ....definitions.gates.exhaustion import LimitExhausted, exhaustion_in
 from ....definitions.pools import ASYNC
@@ -195,7 +195,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
         backoff_base=backoff.base if backoff else None,
         backoff_cap=backoff.cap if backoff else None,
         error_class=class_path(error),
-        error_message=message_of(error),
+        error_message=message_without_arguments(error),
         traceback=with_stderr(traceback_of(error), error, attempt.context),
         fingerprint=_fingerprint(definition, error),
         fault=fault_of(error),

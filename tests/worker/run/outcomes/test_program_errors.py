@@ -110,3 +110,25 @@ def test_a_job_with_redacted_arguments_stores_no_stderr(declare):
     run_jobs(raise_errors=False)
 
     assert "Dear customer" not in JobAttempt.objects.get(job_id=job.id).traceback
+
+
+@pytest.mark.parametrize(
+    ("error", "start"),
+    [
+        (CalledProcessError(1, ["dump", "hunter2"]), "Command 'dump' returned non-zero"),
+        (CalledProcessError(1, [b"dump", "hunter2" * 2000]), "Command 'dump' returned non-zero"),
+        (CalledProcessError(-9, "KEY=hunter2 dump"), "Command '…' died with"),
+        (TimeoutExpired("/bin/dump hunter2", 1), "Command '/bin/dump' timed out"),
+        (ValueError("Command 'dump hunter2' is unknown"), "Command 'dump hunter2' is unknown"),
+    ],
+)
+def test_only_the_traceback_has_a_programs_arguments(declare, error, start):
+    @declare(max_attempts=1)
+    def dumps():
+        raise error
+
+    job = dumps.enqueue()
+    run_jobs(raise_errors=False)
+
+    assert job.error.startswith(start)
+    assert str(error) in JobAttempt.objects.get(job_id=job.id).traceback
