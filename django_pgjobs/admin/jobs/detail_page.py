@@ -25,17 +25,17 @@ from ...definitions.arguments.files import files_of
 from ...definitions.arguments.masking import mask, mask_arguments
 from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import display
-from ...definitions.attempts.sealing import CURSOR, RESULT, UNREADABLE, show_log
+from ...definitions.attempts.sealing import CURSOR, RESULT, show_log
 from ...definitions.attempts.typed_results import unwrapped
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...observability.diagnosis import diagnose_row
 from ...observability.jobs.obstacles import attempts_of
+from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
 from ...observability.tenant_names import names_of
-from ...producer.handles.output import Position, output_of
 from ...states import EXPECTED, FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.server import read_only
@@ -413,7 +413,7 @@ def explain_missing_log(job: ActiveJob | CompletedJob, attempts: Sequence[JobAtt
     return text % {"setting": setting.format(kept)}
 
 
-# A job's result and output for its page, which has to open even if their key is missing.
+# A job's result for its page, which has to open even if its key is missing.
 
 
 def show_result(job: CompletedJob) -> str | None:
@@ -424,14 +424,3 @@ def show_result(job: CompletedJob) -> str | None:
         return display(decode_stored(unwrapped(result)))
     except UndecodablePayload:
         return str(result)
-
-
-def show_output(job: ActiveJob | CompletedJob) -> dict[str, Any]:
-    """Return the output's ``text`` and ``is_cut``, or a ``text`` that says why it is missing."""
-    try:
-        output = output_of([(job, Position())])[0]
-    except UNREADABLE as error:
-        return {"text": str(error)}
-    # A progress bar redraws its line after each carriage return.
-    lines = (line.rstrip("\r").rpartition("\r")[2] for line in output.text.split("\n"))
-    return {"text": "\n".join(lines), "is_cut": output.is_cut}

@@ -19,6 +19,7 @@ from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
 from ...models.steps import steps_with_status
 from ...observability.database.schema import require_schema
+from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
 from ...observability.tenant_names import label_of
 from ..arguments import add_ids_argument
@@ -30,7 +31,7 @@ from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    help = "Show a job with its arguments, its attempts, its log, and its result or error."
+    help = "Show a job with its arguments, attempts, log and output, and its result or error."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_ids_argument(parser, "One or more job ids.")
@@ -81,11 +82,15 @@ class Command(ShardCommand):
     def _print(self, facts: dict[str, Any]) -> None:
         attempts, log = facts.pop("attempts"), facts.pop("log", None)
         stack, steps = facts.pop("stack", None), facts.pop("steps", [])
+        output = facts.pop("output", None)
         self._print_fields(facts)
         self._print_table(steps)
         logs = {f"log of claim {attempt['claim']}": attempt.pop("log") for attempt in attempts}
         tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
         self._print_table(attempts)
+        if output:
+            title = "output (cut at its size limit)" if output.get("is_cut") else "output"
+            self.stdout.write(f"\n{title}:\n{printable(output['text'])}")
         for title, text in (logs | ({} if log in logs.values() else {"log": log})).items():
             if text:
                 self.stdout.write(f"\n{title}:\n{printable(text)}")
@@ -121,6 +126,8 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     details["payload"] = redact_arguments(job.job_name, job.payload)
     details["result"] = unwrapped(RESULT.show(job.pk, details["result"]))
     details["log"] = show_log(job.pk, details["log"])
+    output = show_output(job)
+    details["output"] = output if output["text"] else None
     if (task_id := task_id_of(job.meta)) is None:
         return details
     call = read_call(job.payload)

@@ -10,7 +10,9 @@ from datetime import timedelta
 import pytest
 from django.core.management import CommandError, call_command
 
+from django_pgjobs import JobContext
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt, QueueConfig
+from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
 
@@ -193,3 +195,20 @@ def test_why_gives_the_reason_for_a_pause_and_the_command_that_ends_it():
     run("pgjobs_pause", "mail", "--reason", "bounces")
 
     assert re.search(r"bounces.*pgjobs_resume mail", run("pgjobs_why", job.id))
+
+
+def test_a_job_is_shown_with_its_output(declare):
+    @declare
+    def writes(context: JobContext):
+        context.write("50%\r100%\n\x1b[2Jdone")
+
+    job = writes.enqueue()
+    silent = noop.enqueue()
+    run_jobs()
+
+    text = run("pgjobs_show", job.id)
+    assert "output:" not in run("pgjobs_show", silent.id)
+    assert "\noutput:\n100%\n" in text
+    assert "\x1b" not in text
+    output = json.loads(run("pgjobs_show", job.id, "--json"))["output"]
+    assert output == {"text": "100%\n\x1b[2Jdone", "is_cut": False}
