@@ -177,7 +177,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         raise CommandError(
             f"The django_pgjobs tables are not in the search_path of database {using!r}. If they "
             "are in a separate schema, set the search_path again: pg_dump does not copy it. "
-            "See docs/operate/databases.md."
+            "See 'A separate schema' in the django-pgjobs documentation."
         )
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)

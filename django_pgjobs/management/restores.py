@@ -34,7 +34,7 @@ def _before_restore(*, database_name: str, **kwargs: Any) -> None:
         # The restore may still succeed: it can have its own role, or create the database.
         logger.warning(
             "Could not prepare the job tables in database %r for the restore: %s. If it fails, "
-            "see 'Restoring over an existing database' in docs/operate/databases.md.",
+            "see 'Restoring over an existing database' in the django-pgjobs documentation.",
             database_name,
             str(error).strip(),
         )

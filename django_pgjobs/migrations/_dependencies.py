@@ -43,5 +43,5 @@ def _add_advice(error: Exception, alias: str) -> None:
                 return
             error.add_note(
                 f"Migration {migration} needs the django_pgjobs tables. {fix} "
-                "See 'Data migrations' in docs/operate/databases.md."
+                "See 'Data migrations' in the django-pgjobs documentation."
             )

@@ -31,7 +31,7 @@ REMEDY: Final = (
     "Rename yours (for a model, set Meta.db_table; for an index, use ALTER INDEX), or give "
     "django_pgjobs a schema of its own that comes first in the search_path, and qualify the "
     "db_table of your model. See 'Name clashes' in "
-    "docs/operate/databases.md."
+    "the django-pgjobs documentation."
 )
 
 

@@ -59,7 +59,8 @@ class Command(ShardCommand):
         if bad:
             raise CommandError(
                 f"{len(bad)} of {len(verdicts)} statements read too many rows. Compare the "
-                "indexes with docs/reference/schema.md, run ANALYZE, and check planner settings."
+                "indexes with the schema reference in the django-pgjobs documentation, "
+                "run ANALYZE, and check planner settings."
             )
 
     def _print(self, name: str) -> None:
