@@ -45,6 +45,7 @@ RUNS_OF_FORMAT_3 = [
 ]
 NEW_IN_FORMAT_4 = ["refund by card", "refund to DE02, card expired", "with a fallback"]
 NEW_IN_FORMAT_11 = ["bonus 3100.50 EURO"]
+NEW_IN_FORMAT_12 = ["announcement 3100.50 EURO"]
 
 
 @dataclass
@@ -113,6 +114,7 @@ class Site:
                 expected
                 + (NEW_IN_FORMAT_4 if "refund" in ids else [])
                 + (NEW_IN_FORMAT_11 if "bonus" in ids else [])
+                + (NEW_IN_FORMAT_12 if "announcement" in ids else [])
             )
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order

@@ -49,10 +49,15 @@ def new_schema(conninfo):
 
 @pytest.mark.parametrize("release", UPGRADED, ids=str)
 def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, new_schema):
+    has_mark = release.format >= 12
+    if has_mark:
+        site.settings = "PGJOBS['ENVIRONMENT'] = 'production'"
     ids = site.fill(code_of(release))
     before, files = site.rows(), site.values(HISTORY_FILES)
     statuses = {job["status"] for job in before["jobs_active"] + before["jobs_completed"]}
     assert statuses == set(JobStatus.values)
+    if has_mark:
+        assert before["pgjobs_environment"] == [{"id": 1, "name": "production"}]
 
     site.manage("migrate")
 

@@ -153,14 +153,26 @@ def fill_format_4():
     enqueue(jobs.pay, "not needed", after_failed=enqueue(jobs.pay, "with a fallback"))
 
 
-def fill():
+def fill_format_12():
     from payroll import jobs
 
-    from django_pgjobs.store import breakers
+    enqueue(jobs.calculate, "typed result")
+    parent = enqueue(jobs.calculate, "purged parent")
+    enqueue(jobs.announce, "announcement", after=parent, delay=jobs.LATER)
 
-    sql("CREATE TABLE payroll_runs (id bigserial PRIMARY KEY, label text NOT NULL)")
-    call_command("migrate", verbosity=0)
-    configure()
+
+def purge_parent():
+    """Leave a typed result that only the name in its dependency can rebuild."""
+    from django_pgjobs import operations
+
+    operations.purge([IDS.pop("purged parent")])
+    saved = sql("SELECT parent_name FROM job_dependencies WHERE job_id = %s", IDS["announcement"])
+    assert saved == [("payroll.jobs.calculate",)]
+
+
+def fill_formats():
+    from payroll import jobs
+
     fill_format_1()
     if jobs.HAS_FORMAT_2:
         fill_format_2()
@@ -173,10 +185,25 @@ def fill():
     if jobs.HAS_FORMAT_11:
         bonus = jobs.Bonus(jobs.DETAILS["net"], jobs.Currency.EURO)
         enqueue(jobs.award, "bonus", arguments={"bonus": bonus}, delay=jobs.LATER)
+    if jobs.HAS_FORMAT_12:
+        fill_format_12()
+
+
+def fill():
+    from payroll import jobs
+
+    from django_pgjobs.store import breakers
+
+    sql("CREATE TABLE payroll_runs (id bigserial PRIMARY KEY, label text NOT NULL)")
+    call_command("migrate", verbosity=0)
+    configure()
+    fill_formats()
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
         "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"
     )
+    if jobs.HAS_FORMAT_12:
+        purge_parent()
     sql(
         "UPDATE jobs_completed SET completed_at = now() - interval '3 days' WHERE id = %s",
         IDS["old"],

@@ -12,7 +12,7 @@ from fill import sql
 def read(ids):
     from django.contrib.auth.models import User
     from django.test import Client
-    from payroll.jobs import DETAILS, LETTER
+    from payroll.jobs import DETAILS, LETTER, Bonus, Currency
     from payroll.tasks import app
 
     from django_pgjobs import get_job
@@ -29,6 +29,8 @@ def read(ids):
         assert CronSchedule.objects.get(name="audit").cron_expression == "@every 3640d"
     if "letter" in ids:
         assert get_job(ids["letter"]).read_output().text == LETTER
+    if "typed result" in ids:
+        assert get_job(ids["typed result"]).result == Bonus(DETAILS["net"], Currency.EURO)
 
     client = Client()
     client.force_login(User.objects.get(username="operator"))

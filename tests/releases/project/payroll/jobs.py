@@ -18,7 +18,9 @@ HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
 HAS_FORMAT_3 = hasattr(JobContext, "step")
 HAS_FORMAT_4 = hasattr(JobContext, "uid")
 HAS_FORMAT_8 = hasattr(JobContext, "write")
-HAS_FORMAT_11 = tuple(map(int, django_pgjobs.__version__.split(".")[:2])) >= (0, 9)
+VERSION = tuple(map(int, django_pgjobs.__version__.split(".")[:2]))
+HAS_FORMAT_11 = VERSION >= (0, 9)
+HAS_FORMAT_12 = VERSION >= (0, 10)
 LETTER = " Dear Zoë,\r\n\x1b[1m<b>3100.50 €</b> \n"
 LATER = timedelta(hours=1)
 DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
@@ -147,3 +149,15 @@ if HAS_FORMAT_11:
     @job
     def award(*, label: str, bonus: Bonus):
         note(f"{label} {bonus.amount} {bonus.currency.name}")
+
+
+if HAS_FORMAT_12:
+
+    @job
+    def calculate(*, label: str) -> Bonus:
+        return Bonus(DETAILS["net"], Currency.EURO)
+
+    @job
+    def announce(context: JobContext, *, label: str):
+        (parent,) = context.parents
+        note(f"{label} {parent.result.amount} {parent.result.currency.name}")
