@@ -416,13 +416,26 @@ WHERE job.id IS NULL
 -- own_errors    boolean[]
 -- worker_id     text
 --
+-- It waits, like end_attempts, which would otherwise record a failure whose mark was skipped.
+--
 -- Returns nothing.
--- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
-WITH owned AS MATERIALIZED (
+WITH given AS MATERIALIZED (
+    SELECT unnest(%(ids)s::bigint[]) AS id,
+        unnest(%(fence_tokens)s::bigint[]) AS fence_token,
+        unnest(%(own_errors)s::boolean[]) AS own_error
+    ORDER BY id
+),
+owned AS MATERIALIZED (
     SELECT job.id, job.fence_token, given.own_error
-    FROM unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[], %(own_errors)s::boolean[]) AS given (id, fence_token, own_error)
-    CROSS JOIN LATERAL @try_lock_owned(given, %(worker_id)s::text) AS job
+    FROM given
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id, jobs_active.fence_token
+        FROM jobs_active
+        WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
+        FOR NO KEY UPDATE
+    ) AS job
 )
 UPDATE jobs_active
 SET meta = CASE WHEN owned.own_error THEN jobs_active.meta || '{"own_error": true}' ELSE jobs_active.meta - 'own_error' END

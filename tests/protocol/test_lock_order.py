@@ -17,7 +17,7 @@ from django_pgjobs import enqueue_batch, operations
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.erasure import purge_jobs
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, mark_own_errors
+from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
@@ -114,22 +114,28 @@ class TestInOrder:
         run.result(TIMEOUT)
         assert ActiveJob.objects.get() == next_run
 
-    def test_marking_own_errors_waits_for_no_job(self, session, other):
-        locked = factories.running_job()
-        free = factories.running_job()
+    def test_an_own_error_is_marked_despite_a_brief_lock(self, connect, other, background):
+        worker = connect()
+        lower = factories.running_job()
+        higher = factories.running_job()
         endings = [
             Ending(
                 id=job.id, fence_token=job.fence_token, outcome=Outcome.FAILED, is_own_error=True
             )
-            for job in (locked, free)
+            for job in (higher, lower)
         ]
         ActiveJob.objects.update(meta={})
 
         with other.transaction():
-            other.execute(LOCK_JOB, [locked.id])
-            mark_own_errors(session.connection, endings, worker_id=WORKER)
+            other.execute(LOCK_JOB, [lower.id])
+            outcomes = background(
+                lambda: end_attempts(worker, endings, worker_id=WORKER, **calls.BACKOFF)
+            )
+            wait_until_blocked(connect(), worker)
+            other.execute(f"{LOCK_JOB} NOWAIT", [higher.id])
 
-        assert ActiveJob.objects.get(meta__own_error=True) == free
+        outcomes.result(TIMEOUT)
+        assert set(ActiveJob.objects.filter(meta__own_error=True)) == {lower, higher}
 
 
 class TestOutOfOrder:
