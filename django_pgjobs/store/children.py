@@ -81,6 +81,11 @@ def check_children(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, Jo
     return dict(run(connection, "children/check_children", {"ids": bigints(ids)}))
 
 
+def has_requests(connection: Executor, ids: Iterable[int]) -> bool:
+    """Return whether any of these workflows has a request to cancel its children."""
+    return bool(run(connection, "children/has_requests", {"ids": bigints(ids)}))
+
+
 def is_withdrawn(connection: Executor, job_id: int) -> bool:
     """Return whether a workflow must start no further step."""
     return any(fetch_values(connection, "children/is_withdrawn", {"id": job_id}))

@@ -121,11 +121,24 @@ CROSS JOIN LATERAL (
 WHERE child.workflow_id IS NOT NULL
 
 
+-- children/has_requests: find out whether any of some workflows has a request to cancel its children.
+--
+-- ids  bigint[]
+--
+-- Returns a row if so, whichever jobs the request applies to.
+-- Index   job_keys_pkey
+SELECT workflow.id
+FROM unnest(%(ids)s::bigint[]) AS workflow (id)
+WHERE (SELECT true FROM @requests_of(workflow.id) AS request LIMIT 1)
+LIMIT 1
+
+
 -- children/is_withdrawn: find out whether a workflow must start no further step, although nobody has cancelled it yet.
 --
 -- id  bigint
 --
 -- That holds for a child that is to be cancelled, and for a job that was superseded along with its children.
+-- Both need a request, for one of the job's workflows or for the job itself. The journal relies on that: see has_requests.
 --
 -- Returns `is_withdrawn`.
 -- Index   jobs_active_pkey, job_keys_pkey

@@ -13,6 +13,7 @@ any other step runs and is added. An exception that a step or a wait raises is o
 from __future__ import annotations
 
 import itertools
+import json
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -413,7 +414,17 @@ def is_withdrawn(records: Records) -> bool:
         return False
     if get_settings().shards:
         _forward_requests(records)
+    # Requests are rare, and planning the full check costs as much as the rest of a short job.
+    lineage = own_and_workflow_ids(records.context)
+    if not records.persist(lambda: children.has_requests(records.connection, lineage)):
+        return False
     return records.persist(lambda: children.is_withdrawn(records.connection, records.job_id))
+
+
+def own_and_workflow_ids(context: JobContext) -> list[int]:
+    """Return the id of a running job, and those of the workflows that it is a child of."""
+    workflow_ids = json.loads(context._meta or "{}").get("workflows", ())
+    return [context.id, *map(int, workflow_ids)]
 
 
 def _forward_requests(records: Records) -> None:
