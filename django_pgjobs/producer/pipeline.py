@@ -133,10 +133,16 @@ def _uses_quota(request: EnqueueRequest) -> bool:
     return request.handle.created or not is_correction(request.job)
 
 
+def _may_have_group(request: EnqueueRequest) -> bool:
+    # A waiting job that is debounced keeps its group, unless the request names another.
+    is_update = request.job.is_debounced and not request.handle.created
+    return is_update or bool(request.job.group_key)
+
+
 def _assign_group_positions(
     connection: BaseDatabaseWrapper, requests: Sequence[EnqueueRequest]
 ) -> None:
-    if not any(request.job.group_key or request.job.is_debounced for request in requests):
+    if not any(_may_have_group(request) for request in requests):
         return
     moved = [request for request in requests if request.handle.created or request.job.is_debounced]
     # A job that was debounced several times gets the position of its last request.

@@ -14,7 +14,7 @@ from ...conf import get_settings
 from ...store.gates.unblocking import record_changes
 from ..guards.privileges import may_unblock_jobs
 from ..waking import wake_queues
-from .dependents import watch
+from .dependents import gates_of_unfinished, watch
 from .unblocking import unblock_waiting
 
 #: Tries to mark a parent whose row is locked (by its claim, say), and the seconds between them.
@@ -48,4 +48,6 @@ def _unblock(alias: str) -> None:
         if watch(connection, gates):
             break
         time.sleep(_PAUSE)
+    # Only after the marks: they make the worker of a parent that finishes later check its gate.
+    gates -= gates_of_unfinished(connection, gates)
     wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)

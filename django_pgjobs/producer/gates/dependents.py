@@ -19,6 +19,7 @@ from ...store.gates.dependencies import (
     Descendant,
     ResolvedJob,
     begin_cancellations,
+    find_unfinished_parents,
     id_of,
     lock_descendants,
     resolve_dependents,
@@ -67,6 +68,14 @@ def watch(connection: Executor, gates: Iterable[str]) -> bool:
     """
     jobs = [id_of(gate) for gate in gates if gate.startswith(JOB)]
     return not (jobs and watch_jobs(connection, jobs))
+
+
+def gates_of_unfinished(connection: Executor, gates: Iterable[str]) -> set[str]:
+    """Return the gates of unfinished jobs, at which ``unblock_dependents`` has nothing to do."""
+    by_job = {id_of(gate): gate for gate in gates if gate.startswith(JOB)}
+    if not by_job:
+        return set()
+    return {by_job[job_id] for job_id in find_unfinished_parents(connection, by_job)}
 
 
 def _resolve_and_cancel(

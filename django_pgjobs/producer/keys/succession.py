@@ -10,11 +10,12 @@ from typing import Final
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...conf import get_settings
-from ...definitions.attempts.context import claimed_meta, running_job
+from ...definitions.attempts.context import running_job
+from ...definitions.steps.journal import own_and_workflow_ids
 from ...exceptions import InvalidOption
 from ...store.children import add_forwards, check_children, request_cancellation, schedule_sweeps
 from ...store.execute import JobId
-from ...store.gates.dependencies import Dependency
+from ...store.gates.dependencies import Dependency, find_unfinished_parents
 from ...store.keys import Duplicate, give_up_keys
 from ...store.replacement import (
     find_cancelled,
@@ -93,6 +94,8 @@ def follow_successors(
         return wanted
     edges: _Edges = {(job_id, dependency.parent_id): dependency for job_id, dependency in wanted}
     parent_ids = {dependency.parent_id for _, dependency in wanted if not dependency.is_batch}
+    if parent_ids:
+        parent_ids -= find_unfinished_parents(connection, parent_ids)
     for _ in range(_SUCCESSORS_AT_MOST):
         if not parent_ids:
             break
@@ -132,8 +135,7 @@ def _is_called_by(ids: Sequence[JobId]) -> bool:
     """Return whether the caller is one of these jobs or their children, and so continues them."""
     if (caller := running_job()) is None:
         return False
-    workflow_ids = [int(job_id) for job_id in claimed_meta(caller).get("workflows", ())]
-    return any(job_id in ids for job_id in (caller.id, *workflow_ids))
+    return any(job_id in ids for job_id in own_and_workflow_ids(caller))
 
 
 def _cancel_children(

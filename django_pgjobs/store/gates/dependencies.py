@@ -163,6 +163,12 @@ def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
+def find_unfinished_parents(connection: Executor, ids: Iterable[int]) -> set[int]:
+    """Return the ids that are those of unfinished jobs."""
+    params = {"ids": bigints(ids)}
+    return set(fetch_values(connection, "dependencies/find_unfinished_parents", params))
+
+
 def resolve_dependents(
     connection: Executor, gates: Iterable[str], *, is_locked: bool = False
 ) -> list[ResolvedJob]:

@@ -222,6 +222,19 @@ EXCEPT
 SELECT found.id FROM found
 
 
+-- dependencies/find_unfinished_parents: find out which of some parents are jobs that can still run.
+--
+-- ids  bigint[]
+--
+-- Most parents of a new job are. Its producer then skips the statements that read the history, which are costly to plan.
+--
+-- Returns `id` of each.
+-- Index   jobs_active_pkey
+SELECT parent.id
+FROM unnest(%(ids)s::bigint[]) AS parent (id)
+WHERE @is_unfinished(parent.id)
+
+
 -- dependencies/find_unsettled: find the jobs and batches whose dependents no worker is going to unblock.
 --
 -- gates  text[]    'job ID' or 'batch ID'
