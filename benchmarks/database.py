@@ -47,16 +47,22 @@ def database(server_url: str, name: str, *, template: str | None = None) -> Iter
     """
     full_name = f"pgjobs_bench_{name}"
     drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(full_name))
-    create = sql.SQL("CREATE DATABASE {}").format(sql.Identifier(full_name))
+    with psycopg.connect(server_url, autocommit=True) as connection:
+        connection.execute(drop)
+        try:
+            yield create_database(server_url, full_name, template=template)
+        finally:
+            connection.execute(drop)
+
+
+def create_database(server_url: str, name: str, *, template: str | None = None) -> str:
+    """Return the URL of a new database, which is a copy if ``template`` is another one's URL."""
+    create = sql.SQL("CREATE DATABASE {}").format(sql.Identifier(name))
     if template:
         create += sql.SQL(" TEMPLATE {}").format(sql.Identifier(urlsplit(template).path[1:]))
     with psycopg.connect(server_url, autocommit=True) as connection:
-        connection.execute(drop)
         connection.execute(create)
-        try:
-            yield urlsplit(server_url)._replace(path=f"/{full_name}").geturl()
-        finally:
-            connection.execute(drop)
+    return urlsplit(server_url)._replace(path=f"/{name}").geturl()
 
 
 @contextmanager

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import time
-from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -30,22 +29,14 @@ def exact_seconds(pid: int) -> float:
     return time.clock_gettime(clock)
 
 
-def tree_seconds(root: int) -> float:
+def tree_seconds(pid: int) -> float:
     """Return the CPU time of a process and its descendants, including those that have exited."""
-    children = defaultdict(list)
-    for folder in Path("/proc").glob("[0-9]*"):
+    fields = _status(pid)
+    exited = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+    seconds = exact_seconds(pid) + exited
+    for child in _children(pid):
         with suppress(OSError):
-            pid = int(folder.name)
-            children[int(_status(pid)[1])].append(pid)
-    seconds = 0.0
-    pending = [root]
-    while pending:
-        pid = pending.pop()
-        pending += children[pid]
-        with suppress(OSError):
-            fields = _status(pid)
-            exited = (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
-            seconds += exact_seconds(pid) + exited
+            seconds += tree_seconds(child)
     return seconds
 
 
@@ -65,6 +56,14 @@ def count_connections(pid: int, port: int) -> int:
     sockets = (line.split() for line in _read(pid, "net/tcp").splitlines()[1:])
     inodes = {fields[9] for fields in sockets if fields[2].endswith(f":{port:04X}")}
     return sum(f"socket:[{inode}]" in files for inode in inodes)
+
+
+def _children(pid: int) -> list[int]:
+    children: list[int] = []
+    for thread in Path(f"/proc/{pid}/task").iterdir():
+        with suppress(OSError):
+            children += map(int, _read(pid, f"task/{thread.name}/children").split())
+    return children
 
 
 def _status(pid: int) -> list[str]:

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from statistics import median
 from time import monotonic
 from typing import Final
@@ -21,7 +22,7 @@ from ..turns import ratio_of, take_turns
 from ..usage import HAS_PROC, resident_megabytes
 from .loads import Bursts, Cost, Overload, Requests
 from .prices import price_jobs, price_requests, print_statements
-from .sites import Site, Template, template
+from .sites import Site, Template, build_template
 
 _SETTINGS: Final = SETTINGS | {
     "shared_preload_libraries": "pg_stat_statements",
@@ -51,9 +52,9 @@ def run(context: Context) -> None:
         if not _WORKING_TREE_ONLY.issuperset(cases):
             checkouts["old"] = stack.enter_context(checked_out(context.revision, *_COPIED))
         assert server.pid is not None
-        builds = [template(checkout, server.url(), server.pid) for checkout in checkouts.values()]
+        build = partial(build_template, server_url=server.url(), server_pid=server.pid)
         with ThreadPoolExecutor() as threads:
-            templates = dict(zip(checkouts, threads.map(stack.enter_context, builds), strict=True))
+            templates = dict(zip(checkouts, threads.map(build, checkouts.values()), strict=True))
         for case in cases:
             began = monotonic()
             with ExitStack() as sites:
@@ -92,7 +93,7 @@ def _batches(context: Context, stack: ExitStack, templates: Templates) -> None:
         sites = {"90 days": Site(stack, source), "day one": Site(stack, source, is_aged=False)}
         for verb, request in requests.items():
             ways = {name: Requests(site, request) for name, site in sites.items()}
-            costs = take_turns(ways, context.pick(15, 3))
+            costs = take_turns(ways, context.pick(25, 3))
             what = f"CPU ms to {verb} a batch, {side}"
             _compare(context, what, _figures(costs, "cpu_ms"), "≤ 1.3")
             print_statements(context, what, costs["90 days"][-1])
@@ -112,7 +113,7 @@ def _options(context: Context, stack: ExitStack, templates: Templates) -> None:
                 side: Requests(site, option, is_persistent=is_persistent)
                 for side, site in sites.items()
             }
-            costs = take_turns(ways, context.pick(15, 3))
+            costs = take_turns(ways, context.pick(25, 3))
             what = f"CPU ms to enqueue, {option}{suffix}"
             _compare(context, what, _figures(costs, "cpu_ms"), "≤ 0.7")
             print_statements(context, what, costs["new"][-1])

@@ -17,7 +17,7 @@ from .sites import Site
 _WARM_REQUESTS: Final = 6
 
 #: Jobs of the smallest burst: two for each thread.
-_SMALLEST_BURST: Final = 20
+SMALL_BURST: Final = 20
 
 #: Jobs per second of an overload, and the backlog that keeps a faster machine overloaded too.
 _OVERLOAD_RATE: Final = 6_000
@@ -81,7 +81,7 @@ class Bursts:
         self._site = site
         self._option = option
         self._seconds = seconds
-        self._size = _SMALLEST_BURST
+        self._size = SMALL_BURST
 
     def warm_up(self, turns: int) -> None:
         """Let the worker start and open its connections, and let the size settle."""
@@ -89,35 +89,41 @@ class Bursts:
             self()
 
     def __call__(self) -> Cost:
-        """Measure a burst, from its commit until no job is left."""
-        site = self._site
-        size = self._size
-        site.call("stage", self._option, size)
-        reset_statements(site.observer)
-        python = tree_seconds(site.worker.pid)
-        server = self._server_seconds()
-        began = perf_counter()
-        site.call("commit")
-        wait_until(self._is_done, pause=0.015)
-        cost = Cost(
-            per_second=size / (perf_counter() - began),
-            python_ms=(tree_seconds(site.worker.pid) - python) * 1000 / size,
-            server_ms=(self._server_seconds() - server) * 1000 / size,
-            statements=read_statements(site.observer, size),
-        )
-        failed = site.count("jobs_completed WHERE status <> 'completed'")
-        assert not failed, f"Jobs failed ({self._option}), so the measurement is invalid."
-        self._size = max(_SMALLEST_BURST, round(cost.per_second * self._seconds))
+        """Measure a turn."""
+        cost = run_burst(self._site, self._option, self._size)
+        self._size = max(SMALL_BURST, round(cost.per_second * self._seconds))
         return cost
 
-    def _is_done(self) -> bool:
-        assert self._site.worker.poll() is None, "The worker exited."
-        return not self._site.observer.execute(_NEWEST).rowcount
 
-    def _server_seconds(self) -> float:
-        # The whole server, because a handler's backend may exit before the turn ends.
-        observer = exact_seconds(self._site.observer.info.backend_pid)
-        return tree_seconds(self._site.source.server_pid) - observer
+def run_burst(site: Site, option: str, size: int) -> Cost:
+    """Measure a burst of jobs, from its commit until none is left."""
+    site.call("stage", option, size)
+    reset_statements(site.observer)
+    python = tree_seconds(site.worker.pid)
+    server = _server_seconds(site)
+    began = perf_counter()
+    site.call("commit")
+    wait_until(lambda: _is_done(site), pause=0.015)
+    cost = Cost(
+        per_second=size / (perf_counter() - began),
+        python_ms=(tree_seconds(site.worker.pid) - python) * 1000 / size,
+        server_ms=(_server_seconds(site) - server) * 1000 / size,
+        statements=read_statements(site.observer, size),
+    )
+    failed = site.count("jobs_completed WHERE status <> 'completed'")
+    assert not failed, f"Jobs failed ({option}), so the measurement is invalid."
+    return cost
+
+
+def _is_done(site: Site) -> bool:
+    assert site.worker.poll() is None, "The worker exited."
+    return not site.observer.execute(_NEWEST).rowcount
+
+
+def _server_seconds(site: Site) -> float:
+    # The whole server, because a handler's backend may exit before the turn ends.
+    observer = exact_seconds(site.observer.info.backend_pid)
+    return tree_seconds(site.source.server_pid) - observer
 
 
 class Overload:
@@ -125,7 +131,7 @@ class Overload:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        Bursts(site, "plain", seconds=0).warm_up(1)
+        run_burst(site, "plain", SMALL_BURST)
         site.worker.send_signal(signal.SIGSTOP)
         self._finished = site.count("jobs_completed")
 

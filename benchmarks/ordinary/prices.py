@@ -8,13 +8,13 @@ from typing import Final
 
 from ..context import Context
 from ..turns import take_turns
-from .loads import Bursts, Cost, Requests
+from .loads import SMALL_BURST, Cost, Requests, run_burst
 from .sites import Site, Template
 
-#: See web.py. These cost more only once they run.
+#: See web.py. These cost more only once they run. The process pool is last, to be idle until then.
 _HANDLERS: Final = (
-    "one query", "async", "process pool", "result", "max_attempts=1", "atomic", "progress",
-    "one step", "one retry", "enqueues a job", "growing batch",
+    "one query", "async", "result", "max_attempts=1", "atomic", "progress",
+    "one step", "one retry", "enqueues a job", "growing batch", "process pool",
 )  # fmt: skip
 _OPTIONS: Final = (
     "plain", "idempotency_key", "unique_by", "unique_for", "debounce", "group_by", "one group",
@@ -44,11 +44,11 @@ def price_requests(context: Context, stack: ExitStack, source: Template) -> None
 
 def price_jobs(context: Context, site: Site) -> None:
     """Measure, print and record what the site's worker pays for each option."""
-    Bursts(site, "one query", seconds=0.2).warm_up(2)
+    size = context.pick(200, SMALL_BURST)
+    run_burst(site, "one query", size)
     for option in (*_OPTIONS, *_HANDLERS):
-        bursts = Bursts(site, option, seconds=context.pick(0.5, 0))
-        bursts.warm_up(1)
-        cost = bursts()
+        run_burst(site, option, SMALL_BURST)
+        cost = run_burst(site, option, size)
         row = {
             "option": option,
             "statements": cost.calls,
@@ -58,7 +58,8 @@ def price_jobs(context: Context, site: Site) -> None:
         }
         context.report.add("ordinary_jobs", row)
         print_statements(context, f"to run, {option}", cost)
-    context.report.print_table("ordinary_jobs", "ordinary: CPU to run a job of a burst", list(row))
+    title = f"ordinary: CPU to run a job, in a burst of {size}"
+    context.report.print_table("ordinary_jobs", title, list(row))
 
 
 def print_statements(context: Context, label: str, cost: Cost) -> None:

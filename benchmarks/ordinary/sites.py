@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import token_hex
@@ -14,7 +14,7 @@ from tempfile import TemporaryFile
 
 import psycopg
 
-from ..database import database
+from ..database import create_database
 from ..processes import ask, python, running
 from ..statement_stats import track_statements
 
@@ -32,25 +32,24 @@ class Template:
     aged_url: str
 
 
-@contextmanager
-def template(checkout: Path, server_url: str, server_pid: int) -> Iterator[Template]:
+def build_template(checkout: Path, server_url: str, server_pid: int) -> Template:
     """Build a checkout's databases once, because copying them is much faster."""
 
     def run_child(command: str, url: str) -> None:
         variables = os.environ | _variables(url)
         subprocess.run([*_CHILD, command], cwd=checkout, env=variables, check=True)
 
-    with database(server_url, token_hex(4)) as day_one_url:
-        run_child("migrate", day_one_url)
-        with database(server_url, token_hex(4), template=day_one_url) as aged_url:
-            run_child("age", aged_url)
-            yield Template(
-                checkout=checkout,
-                server_url=server_url,
-                server_pid=server_pid,
-                day_one_url=day_one_url,
-                aged_url=aged_url,
-            )
+    day_one_url = _new_database(server_url)
+    run_child("migrate", day_one_url)
+    aged_url = _new_database(server_url, day_one_url)
+    run_child("age", aged_url)
+    return Template(
+        checkout=checkout,
+        server_url=server_url,
+        server_pid=server_pid,
+        day_one_url=day_one_url,
+        aged_url=aged_url,
+    )
 
 
 class Site:
@@ -67,7 +66,7 @@ class Site:
         self.source = source
         self._stack = stack
         original = source.aged_url if is_aged else source.day_one_url
-        url = stack.enter_context(database(source.server_url, token_hex(4), template=original))
+        url = _new_database(source.server_url, original)
         self._variables = _variables(url)
         self.observer = stack.enter_context(psycopg.connect(url, autocommit=True))
         track_statements(self.observer)
@@ -111,6 +110,11 @@ class Site:
         """Count the rows of a table, which a ``WHERE`` clause may follow."""
         ((found,),) = self.observer.execute(f"SELECT count(*) FROM {rows}")
         return int(found)
+
+
+def _new_database(server_url: str, original: str | None = None) -> str:
+    # It goes with the server. Dropping it would force a checkpoint of thousands of new files.
+    return create_database(server_url, f"site_{token_hex(4)}", template=original)
 
 
 def _variables(url: str) -> dict[str, str]:
