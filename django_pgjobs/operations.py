@@ -39,6 +39,7 @@ from .administration.operations import (
     enqueueing,
     erasure,
     inspections,
+    limit_keys,
     limits,
     moves,
     mutes,
@@ -380,6 +381,8 @@ def change_limit(
     *,
     concurrency: int | EllipsisType | None = ...,
     per_period: int | EllipsisType | None = ...,
+    tenant: Tenant | EllipsisType = ...,
+    key: object = ...,
     resume: bool = False,
     reason: str = "",
     user: Actor = None,
@@ -387,15 +390,23 @@ def change_limit(
     """Override a limit's concurrency, its rate, or both.
 
     ``per_period`` counts jobs per declared period, or per minute if the limit declares no rate.
-    0 lets no job start, and None restores the declared number. An override survives deploys.
-    ``resume`` ends the wait after a job has raised ``LimitExhausted``, for all keys.
+    0 lets no job start, and None removes the override. An override survives deploys.
+    ``resume`` ends the wait after a job has raised ``LimitExhausted``.
+
+    The change applies to all jobs, unless you pass ``tenant`` for a limit with ``per_tenant``, or
+    ``key`` for one with ``by``. A key is that argument's value, or a tuple if there are several.
+    The narrowest override applies, but a 0 in a wider one still pauses the jobs.
     """
     given = {"concurrency": concurrency, "per_period": per_period}
     numbers = {option: number for option, number in given.items() if number is not ...}
     if not (numbers or resume):
         raise OperationError("Pass concurrency, per_period or both, or resume=True.")
     name = limit.name if isinstance(limit, Limit) else limit
-    limits.override_limit(user, name, reason, resume=resume, **numbers)
+    if tenant is ... and key is ...:
+        limits.override_limit(user, name, reason, resume=resume, **numbers)
+    else:
+        stored_key = limit_keys.stored_key(limit, tenant=tenant, key=key)
+        limit_keys.override_key(user, name, stored_key, reason, resume=resume, **numbers)
 
 
 def open_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:

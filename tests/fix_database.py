@@ -56,6 +56,7 @@ _TABLES = (
     "limits",
     "job_seats",
     "limit_uses",
+    "pgjobs_limit_overrides",
     "job_places",
     "job_dependencies",
     "job_batches",

@@ -59,6 +59,8 @@ BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDA
 #: statements that producers send without them.
 CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     "pgjobs_lagging_sequences": ("SELECT pgjobs_lagging_sequences()",),
+    "pgjobs_override_of": ("SELECT pgjobs_override_of('limit x/1')",),
+    "pgjobs_overridden_gates": ("SELECT pgjobs_overridden_gates('a', 'b', 1)",),
     "room_under_cap": ("SELECT room_under_cap(1)",),
     "pgjobs_enqueue": (
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
@@ -415,6 +417,9 @@ def _add_pages(rights: Rights) -> None:
         ("pgjobs_job_pauses", "INSERT"),
         ("pgjobs_job_pauses", "DELETE"),
         ("pgjobs_job_periods", "SELECT"),
+        ("pgjobs_limit_overrides", "INSERT"),
+        ("pgjobs_limit_overrides", "UPDATE"),
+        ("pgjobs_limit_overrides", "DELETE"),
         ("pgjobs_messages", "UPDATE"),
         ("pgjobs_output", "UPDATE"),
         ("queue_config", "INSERT"),

@@ -13,7 +13,7 @@ from . import errors, tenant_detail, tenant_pages, tenant_search, worker_pages
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, tenancy, timeouts
 from .confirmations import bulk
-from .gates import batch_pages, breaker_pages, limit_pages
+from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages
 from .job_names import actions as name_actions
 from .job_names import pages as name_pages
 from .jobs import actions as job_actions
@@ -41,6 +41,7 @@ __all__ = [
     "job_actions",
     "job_detail",
     "job_list",
+    "limit_overrides",
     "limit_pages",
     "limits",
     "markup",

@@ -139,6 +139,15 @@ class JobSeat(InternalModel):
         db_table = "job_seats"
 
 
+class LimitOverride(InternalModel):
+    gate = models.TextField(primary_key=True)
+    concurrency = models.IntegerField(null=True)
+    per_period = models.IntegerField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_limit_overrides"
+
+
 class LimitUse(InternalModel):
     pk = models.CompositePrimaryKey("gate", "used_at", "total")
     gate = models.TextField(db_collation="C")

@@ -31,13 +31,15 @@ class Kind(Enum):
     GATE = auto()
     #: It can outlive the job. ``erase_text`` removes it.
     TRACE = auto()
+    #: An operator's setting for a key, which never expires. ``erase_overrides`` deletes it.
+    OVERRIDE = auto()
     #: Serialized by Celery. An erasure decodes it, and ``result_expires`` is its retention.
     CELERY = auto()
     #: The maintenance process deletes it within minutes.
     TRANSIENT = auto()
 
 
-OWNER, ATTEMPT, PART, GATE, TRACE, CELERY, TRANSIENT = Kind
+OWNER, ATTEMPT, PART, GATE, TRACE, OVERRIDE, CELERY, TRANSIENT = Kind
 
 
 class Place(NamedTuple):
@@ -104,6 +106,7 @@ PLACES: Final = (
     Place("pgjobs_job_pauses", TRACE, ("pause_reason",)),
     Place("pgjobs_alerts", TRACE, ("state",)),
     Place("database_state", TRACE, ("facts",)),
+    Place("pgjobs_limit_overrides", OVERRIDE, ("gate",)),
     Place("pgjobs_celery_results", CELERY, sealed=("result",)),
     Place("pgjobs_celery_chord_parts", CELERY, sealed=("result",)),
     Place("pgjobs_celery_bus", TRANSIENT, ("payload",)),

@@ -21,7 +21,7 @@ from tests.model.actions import OperatedQueue
 from tests.model.cases import agree
 from tests.model.jobs import JOBS, WEEK, deploy, script
 from tests.model.product import Product
-from tests.model.state import KINDS, Refused, Request, Settings
+from tests.model.state import KINDS, LIMIT, Refused, Request, Settings
 
 CALLBACKS = {"on_success": "after", "on_failure": "after_failed", "always": "after_ended"}
 _PROGRESS = ("unfinished", "completed", "dead", "cancelled")
@@ -177,6 +177,7 @@ class Game:
 
     def _start_on_model(self, job_id):
         job = self._one_of("the job started", self.model.startable(), job_id)
+        self._count_overrides(job)
         if job:
             seen = script.seen.pop(job.id)
             agree(
@@ -294,6 +295,19 @@ class Game:
         action = operations.resume_job if name in KINDS else operations.resume
         agree("resume()", name in self.model.paused, action(name))
         self.model.paused.discard(name)
+
+    def change_limit(self, number, value, **scope):
+        operations.change_limit("api", **scope, **{number: value})
+        self.model.overrides[number, scope.get("tenant"), scope.get("key")] = value
+
+    def _count_overrides(self, started):
+        """Note when an override has decided a claim, to show that the games get that far."""
+        for job in [started] if started else self.model.unfinished():
+            if job.declared.is_limited and self.model.is_ready(job):
+                usage = self.model.usage(job)
+                fits_declared = all(usage[number] < LIMIT[number] for number in LIMIT)
+                if fits_declared != self.model.has_permit(job):
+                    self.events["override admitted" if started else "override blocked"] += 1
 
     # Comparison
 

@@ -6,11 +6,18 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from django_pgjobs import Cancel, JobContext, Snooze, job
+from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
 from django_pgjobs.definitions.registry import registry
-from tests.model.state import BACKOFF, KINDS, MAX_ATTEMPTS
+from tests.model.state import BACKOFF, KINDS, LIMIT, MAX_ATTEMPTS
 
 WEEK = timedelta(weeks=1)
+API = Limit(
+    "api",
+    at_a_time=LIMIT["concurrency"],
+    per_day=LIMIT["per_period"],
+    per_tenant=True,
+    by="account",
+)
 
 
 @dataclass
@@ -30,6 +37,13 @@ script = Script()
 @job(name="hook", queue="hooks")
 def hook():
     """Never runs: its queue is paused, and games count its rows."""
+
+
+def options_of(kind):
+    options = {k: v * WEEK if isinstance(v, int) else v for k, v in vars(kind).items() if v}
+    if options.pop("is_limited", False):
+        options["limits"] = [API]
+    return options
 
 
 def declare(name, kind, **names):
@@ -56,7 +70,6 @@ def declare(name, kind, **names):
             case "cancel":
                 raise Cancel("Not wanted.")
 
-    options = {k: v * WEEK if isinstance(v, int) else v for k, v in vars(kind).items() if v}
     handle.__name__ = handle.__qualname__ = name
     return job(
         name=name,
@@ -64,7 +77,7 @@ def declare(name, kind, **names):
         backoff=BACKOFF * WEEK,
         discard_on=PermissionError,
         on_failure=hook,
-        **options,
+        **options_of(kind),
         **names,
     )(handle)
 

@@ -7,15 +7,17 @@ job that it would affect. Hypothesis can't weight rules, which is why there is o
 
 from __future__ import annotations
 
+from inspect import signature
 from itertools import count
 
 from hypothesis import assume
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
+from django_pgjobs import operations
 from tests.model.game import CALLBACKS, Game
 from tests.model.jobs import JOBS
-from tests.model.state import KINDS, Request
+from tests.model.state import KINDS, LIMIT, Request
 
 #: The percentage of games that have each feature.
 FEATURES = {
@@ -54,6 +56,10 @@ KEY_THEMES = [
     (["debounced", "throttled"], {"retries", "renames"}),
 ]
 
+#: The features of games 51 to 55 of each hundred, if the package can override a tenant's limit.
+OVERRIDES = {"overrides", "tenants", "long attempts"}
+_CAN_OVERRIDE = "tenant" in signature(getattr(operations, "change_limit", lambda: None)).parameters
+
 #: The features of games 61 to 70 of each hundred.
 CORRECTIONS = {"corrections", "replace", "parents", "delays", "retries", "long attempts"}
 
@@ -90,7 +96,7 @@ class QueueMachine(RuleBasedStateMachine):
         self.features = {name for name, percent in FEATURES.items() if self.chance(percent)}
         # This also skips Hypothesis's first example, which is always the simplest.
         assume(self.features)
-        weights = dict.fromkeys(KINDS, 1) | {"plain": 4, "unique": 4, "throttled": 3}
+        weights = dict.fromkeys(KINDS, 1) | {"plain": 4, "unique": 4, "throttled": 3, "limited": 0}
         self.kinds = [self.weighted(weights) for _ in range(self.pick([1, 2]))]
         if self.chance(60):
             self.kinds, features = self.pick(THEMES)
@@ -104,6 +110,11 @@ class QueueMachine(RuleBasedStateMachine):
         if (self.number - 1) % 100 // 10 == 7:
             self.kinds = ["unique", "plain"]
             self.features |= OVERTAKING | (CORRECTIONS if self.number % 2 else set())
+        if (self.number - 1) % 100 // 5 == 10 and _CAN_OVERRIDE:
+            self.kinds = ["limited"]
+            self.features |= OVERRIDES
+            # A blocked job takes its group's turn, or a permit's, whenever a worker reaches it.
+            self.features -= {"groups", "pauses"}
         if "renames" in self.features:
             # These go by the stored name, as filters do.
             self.features -= {"moves", "pauses"}
@@ -158,6 +169,7 @@ class QueueMachine(RuleBasedStateMachine):
             "enqueue_later": has("late maintenance") and waiting and 25,
             "rename": has("renames") and model.jobs and self.game.renames < 4 and 10,
             "enqueue_from": has("corrections") and self.game.endings and 8,
+            "change_limit": has("overrides") and 15,
         }
 
     def depends_on_timing(self):
@@ -277,6 +289,14 @@ class QueueMachine(RuleBasedStateMachine):
 
     def draw_erase(self):
         return {"tag": "ann"}
+
+    def draw_change_limit(self):
+        call = {"number": self.pick(list(LIMIT)), "value": self.pick([3, 5, 0, 1, None])}
+        if self.chance(80):
+            call["tenant"] = self.pick([0, 0, 7])
+            if self.chance(40):
+                call["key"] = self.pick([1, 1, 2])
+        return call
 
     def draw_pause(self):
         return {"name": self.pick(QUEUES + self.kinds)}

@@ -5,9 +5,10 @@ This is the specification: it says what users should get, and nothing about tabl
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 
-from tests.model.state import BACKOFF, CONDITIONS, Batch, Job, Period, Refused
+from tests.model.state import BACKOFF, CONDITIONS, LIMIT, Batch, Job, Period, Refused
 
 
 class Queue:
@@ -21,6 +22,10 @@ class Queue:
         self.latest = {}
         #: Names of queues and of kinds.
         self.paused = set()
+        #: The limit's overrides, by number, tenant and account. None stands for all.
+        self.overrides = {}
+        #: How many jobs have started under the limit, by week, tenant and account.
+        self.starts = Counter()
         #: The jobs whose ``on_failure`` hook was enqueued, once for each time.
         self.hooks = []
 
@@ -289,6 +294,28 @@ class Queue:
         ]
         return job is min(line, key=lambda other: (not other.has_turn, other.position))
 
+    def allowed(self, number, job):
+        """The narrowest override applies, but none lifts the pause of a wider one."""
+        scopes = [(job.tenant, job.account), (job.tenant, None), (None, None)]
+        values = [self.overrides.get((number, *scope)) for scope in scopes]
+        if 0 in values:
+            return 0
+        return next(filter(None, values), LIMIT[number])
+
+    def usage(self, job):
+        running = [
+            (other.tenant, other.account)
+            for other in self.unfinished()
+            if other.status == "running" and other.declared.is_limited
+        ]
+        return {
+            "concurrency": running.count((job.tenant, job.account)),
+            "per_period": self.starts[self.now, job.tenant, job.account],
+        }
+
+    def has_permit(self, job):
+        return all(used < self.allowed(number, job) for number, used in self.usage(job).items())
+
     def startable(self):
         """Return the jobs of which a worker may start any one."""
         return [
@@ -297,6 +324,7 @@ class Queue:
             if self.is_ready(job)
             and not self.successor(job)
             and not {job.queue, job.kind} & self.paused
+            and (not job.declared.is_limited or self.has_permit(job))
             and (not job.group or self.is_next_in_group(job))
         ]
 
@@ -306,6 +334,8 @@ class Queue:
         job.status, job.has_run, job.has_turn = "running", True, True
         job.has_checkpoint |= saves_checkpoint
         job.attempts += 1
+        if job.declared.is_limited:
+            self.starts[self.now, job.tenant, job.account] += 1
 
     def finish(self, job, ending):
         job.is_retry = ending != "snooze"

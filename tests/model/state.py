@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 
 MAX_ATTEMPTS = 2
 BACKOFF = 1
+#: The declared numbers of a limit for each tenant and account. Its period is shorter than a week.
+LIMIT = {"concurrency": 1, "per_period": 2}
 CONDITIONS = ("after", "after_ended", "after_failed")
 
 
@@ -22,6 +24,8 @@ class Kind:
     debounce: int | None = None
     debounce_at_most: int | None = None
     group_by: str | None = None
+    #: Whether it has ``LIMIT``.
+    is_limited: bool = False
 
 
 @dataclass(frozen=True)
@@ -44,6 +48,7 @@ KINDS = {
     "ordered": Kind(group_by="account"),
     "unique_ordered": Kind(unique_by="account", group_by="account"),
     "debounced_ordered": Kind("account", debounce=1, debounce_at_most=2, group_by="account"),
+    "limited": Kind(is_limited=True),
 }
 
 

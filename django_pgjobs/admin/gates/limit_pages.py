@@ -14,8 +14,10 @@ from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may
 from ...administration.operations import MANAGE_BREAKER
+from ...administration.operations.limit_keys import declarations_of
+from ...administration.operations.limits import CHANGE_LIMIT
 from ...conf import get_connection
-from ...definitions.gates.keys import shared_key
+from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_names import label_of, names_of, tenant_in
@@ -66,6 +68,12 @@ class LimitLine:
     row: LimitRow
     part: float
     used: str
+    key_label: str
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether it lets no job start."""
+        return 0 in {self.row.at_a_time, self.row.per_period}
 
     @property
     def gate(self) -> str:
@@ -98,7 +106,7 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         "may_see_limits": may_see[Limit],
         "may_see_quotas": may_see[Quota],
         "may_manage": may(request.user, MANAGE_BREAKER),
-        "may_change": may(request.user, "django_pgjobs.change_limit"),
+        "may_change": may(request.user, CHANGE_LIMIT),
         "counted": COUNT_AT_MOST,
     }
 
@@ -106,7 +114,11 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 def read_usage(request: HttpRequest, name: str) -> dict[str, Any]:
     """Return the template context that shows one limit's usage."""
     ranges = _with_parts(name, "/")
+    declarations = declarations_of(name)
     return {
+        "is_per_tenant": any(limit.per_tenant for limit in declarations),
+        "has_keys": any(limit.by for limit in declarations),
+        "may_change": may(request.user, CHANGE_LIMIT),
         "subtitle": _("Limit %(name)s") % {"name": name},
         "limits": with_timeout(lambda: _read_limits(request, ranges)),
         "counted": COUNT_AT_MOST,
@@ -199,10 +211,25 @@ def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Pag
         limit=pager.limit,
         skipped=pager.skipped,
     )
-    return pager.cut([_line_of(row) for row in rows])
+    labels = label_keys([row.key for row in rows])
+    return pager.cut([_line_of(row, labels[row.key]) for row in rows])
 
 
-def _line_of(row: LimitRow) -> LimitLine:
+def label_keys(keys: Sequence[str]) -> dict[str, str]:
+    """Return how each key of a limit is shown: with its tenant's name, if there is one."""
+    parts = {key: split_key(key) for key in keys}
+    names = names_of(tenant for tenant, _arguments in parts.values() if tenant is not None)
+    labels = {}
+    for key, (tenant, arguments) in parts.items():
+        if tenant is None or tenant not in names:
+            labels[key] = key
+        else:
+            label = _("tenant %(id)s") % {"id": label_of(tenant, names)}
+            labels[key] = f"{label}, {arguments}" if arguments else label
+    return labels
+
+
+def _line_of(row: LimitRow, key_label: str) -> LimitLine:
     """Return a limit's table row. The text lists all its bounds; the bar shows the fullest."""
     period = duration(row.period)
     bounds = [
@@ -221,4 +248,5 @@ def _line_of(row: LimitRow) -> LimitLine:
         until = f"{local_time(timezone.now() + row.exhausted_for):%H:%M:%S}"
         parts.append((1.0, _("reported as exhausted until %(time)s") % {"time": until}))
     fullest = max((part for part, _text in parts), default=0.0)
-    return LimitLine(row, fullest, ", ".join(text for _part, text in parts) or _("unlimited"))
+    usage = ", ".join(text for _part, text in parts) or _("unlimited")
+    return LimitLine(row, fullest, usage, key_label)

@@ -19,16 +19,21 @@ from ..lazy import views
 _HELP: Final = gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs.")
 
 
+def resume_field() -> forms.BooleanField:
+    """Return the checkbox that ends the wait after ``LimitExhausted``."""
+    return forms.BooleanField(
+        label=gettext_lazy("Resume now"),
+        help_text=gettext_lazy("If a job has reported the limit as exhausted, end the wait."),
+        required=False,
+    )
+
+
 class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
     """Overrides the values that the code declares for a limit."""
 
     at_a_time_override = count_field(gettext_lazy("Concurrency override"), _HELP)
     per_period_override = count_field(gettext_lazy("Per-period override"), _HELP)
-    resume = forms.BooleanField(
-        label=gettext_lazy("Resume now"),
-        help_text=gettext_lazy("If a job has reported the limit as exhausted, end the wait."),
-        required=False,
-    )
+    resume = resume_field()
     reason = reason_field(required=False)
 
     class Meta:
@@ -43,6 +48,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
     form = LimitForm
     list_template = "pgjobs/limits.html"
     change_form_template = "pgjobs/limit.html"
+    pages: ClassVar[Any] = {"override": lambda: views.limit_overrides.override_view}
     fields: ClassVar[Any] = (
         "name",
         "at_a_time",

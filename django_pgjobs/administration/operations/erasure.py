@@ -23,6 +23,7 @@ from ...states import EndReason
 from ...store.administer import Cause
 from ...store.erasure import erase_attempts, erase_jobs, erase_text
 from ...store.execute import JobId
+from ...store.gates.overrides import erase_overrides, may_override_keys
 from ...terminal import note_progress
 from ..access.actors import Actor, require
 from ..access.audit import record
@@ -161,6 +162,9 @@ def erase(
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = [*search.texts.patterns.values()] if tenants is None else []
         done.entries = sum(erase_text(connection, text) for text in texts)
+        if texts and may_override_keys(connection):
+            for text in texts:
+                erase_overrides(connection, text)
         for copy in search.find_sealed_copies() if texts else ():
             copy.update(result=ERASED_RESULT)
         results = search.find_other_results()

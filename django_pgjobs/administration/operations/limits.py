@@ -37,17 +37,11 @@ def override_limit(
     """
     require(actor, CHANGE_LIMIT)
     check_reason(reason)
-    numbers = {option: plain(number) for option, number in numbers.items()}
-    for option, number in numbers.items():
-        if number is not None and not (type(number) is int and 0 <= number < 2**31):
-            raise OperationError(f"{option} must be a whole number from 0 up, not {number!r}.")
+    numbers = read_numbers(numbers)
     values = {COLUMNS[option]: number for option, number in numbers.items()}
     limits = Limit.objects.using(get_settings().database)
     with transaction.atomic(using=limits.db):
-        # Workers write the declared limits when they start, which may not have happened yet.
-        declared = [limit for limit in registry.limits() if limit.name == name]
-        if declared and not limits.filter(pk=name).exists():
-            declare_limits(connections[limits.db], declared)
+        store_declared(name)
         if not (is_text(name, 255) and limits.filter(pk=name).exists()):
             known = {
                 *limits.values_list("pk", flat=True),
@@ -63,3 +57,20 @@ def override_limit(
             LimitUse.objects.using(limits.db).filter(is_report).delete()
             written["resume"] = "True"
         record(actor, "change limit", name, reason=reason, details=written)
+
+
+def read_numbers(numbers: dict[str, int | None]) -> dict[str, int | None]:
+    """Return the numbers of an override as plain integers, or raise OperationError."""
+    numbers = {option: plain(number) for option, number in numbers.items()}
+    for option, number in numbers.items():
+        if number is not None and not (type(number) is int and 0 <= number < 2**31):
+            raise OperationError(f"{option} must be a whole number from 0 up, not {number!r}.")
+    return numbers
+
+
+def store_declared(name: str) -> None:
+    """Write a declared limit's row. Workers do so when they start, but none may have yet."""
+    limits = Limit.objects.using(get_settings().database)
+    declared = [limit for limit in registry.limits() if limit.name == name]
+    if declared and not limits.filter(pk=name).exists():
+        declare_limits(connections[limits.db], declared)

@@ -39,6 +39,7 @@ from ..access.audit import record
 from ..access.tenants import is_own
 from ..access.visibility import require_all_rows
 from ..cron.schedule_columns import shard_of_schedule
+from .limit_keys import copy_overrides
 from .reasons import check_reason
 from .selection import BATCH, batched
 
@@ -286,6 +287,7 @@ class TenantMove:
         moves.put_related_rows(
             target, moves.take_related_rows(source, self.tenant, ids, schedule_ids)
         )
+        copy_overrides(self.tenant, source=self.source, target=self.target)
         # A job can depend only on lower ids, and bulk actions end at the last id.
         advance_sequence(target, "jobs_id", past=max(ids, default=0))
         return moved

@@ -35,6 +35,7 @@ LONGEST: Final = 200
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 
 _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
+_OF_TENANT: Final = re.compile("tenant (-?[0-9]{1,19})(?:,|$)")
 
 
 def names_of(value: Any) -> Any:
@@ -132,6 +133,12 @@ def shared_key(
     return ",".join(parts + ([key_of(arguments, names)] if names else []))
 
 
+def split_key(key: str) -> tuple[int | None, str]:
+    """Return the tenant in a ``shared_key``, if it has one, and the part for its arguments."""
+    match = _OF_TENANT.match(key)
+    return (int(match[1]), key[match.end() :]) if match else (None, key)
+
+
 def shortened(key: str) -> str:
     """Return ``key``, or its hash if it is too long."""
     text = key.encode()
@@ -164,6 +171,10 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
             )
         default = parameters[name].default if name in parameters else None
         is_given = default is not inspect.Parameter.empty
-        data = Typed(to_data(default) if is_given else None)
-        defaults[name] = json.loads(encode_value(data, name))[TYPED]
+        defaults[name] = encoded_argument(default if is_given else None, name)
     return defaults
+
+
+def encoded_argument(value: Any, name: str) -> Any:
+    """Encode a value for ``key_of``, or raise InvalidPayload."""
+    return json.loads(encode_value(Typed(to_data(value)), name))[TYPED]

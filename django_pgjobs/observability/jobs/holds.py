@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.access.actors import shown
-from ...models import ActiveJob, Breaker, Limit
+from ...models import ActiveJob, Breaker
 from ...schema.gate_names import (
     BATCH,
     BREAKER,
@@ -27,6 +27,7 @@ from ...schema.gate_names import (
 from ...store.breakers import BreakerState
 from ...store.execute import Executor
 from ...store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
+from ...store.monitoring.stuck import LimitRule, list_limit_rules
 from ...store.pauses import read_job_pauses
 from ..database.findings import grouped
 from ..durations import duration, local_time
@@ -133,8 +134,8 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
-    limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
-    spare = max(0, limit.uses - (job.held_cost or 1)) if limit and limit.uses else 0
+    limit = next(iter(list_limit_rules(connection, [gate])), None)
+    spare = max(0, limit.per_period - (job.held_cost or 1)) if limit and limit.per_period else 0
     free = read_limit_capacity(connection, LIMIT + gate, spare=spare)
     shortage = None if limit is None or free is None else _shortage(job, limit, free)
     if free is not None and free.exhausted_for:
@@ -162,21 +163,26 @@ def _explain_exhaustion(job: ActiveJob, gate: str, now: datetime, left: timedelt
     return Hold(text % values, details % values)
 
 
-def _shortage(job: ActiveJob, limit: Limit, free: LimitCapacity) -> str | None:
+def _shortage(job: ActiveJob, limit: LimitRule, free: LimitCapacity) -> str | None:
     """Explain why a limit has no capacity for a job; return None if it has enough."""
     cost = job.held_cost or 1
-    if 0 in {limit.seats, limit.uses}:
+    if limit.is_key_paused:
+        return _(
+            "The limit is paused for this job's tenant or key. Raise or remove that override in "
+            "the admin, under Limits."
+        )
+    if limit.is_zero:
         return _("The limit is set to 0, so no jobs can run. Raise it in the admin, under Limits.")
-    if free.seats is not None and free.seats < min(cost, limit.seats or cost):
+    if free.seats is not None and free.seats < min(cost, limit.concurrency or cost):
         return _(
             "The limit allows a concurrency of %(most)d and is held by: %(jobs)s. Check those "
             "jobs, or raise the limit in the admin, under Limits."
-        ) % {"most": limit.seats, "jobs": ", ".join(f"#{holder}" for holder in free.inside)}
-    if free.uses is not None and free.uses < min(cost, limit.uses or cost):
+        ) % {"most": limit.concurrency, "jobs": ", ".join(f"#{holder}" for holder in free.inside)}
+    if free.uses is not None and free.uses < min(cost, limit.per_period or cost):
         return _(
             "The rate limit is %(most)d per %(period)s, and capacity frees up in %(time)s. You "
             "can raise it in the admin, under Limits."
-        ) % {"most": limit.uses, "period": span(limit.period), "time": span(free.opens_in)}
+        ) % {"most": limit.per_period, "period": span(limit.period), "time": span(free.opens_in)}
     return None
 
 

@@ -66,7 +66,7 @@ class Backlog:
     Attributes:
         blocked: the blocked jobs that are due, late or not.
         blockers: by gate, the jobs that keep late jobs, batches and schedules waiting.
-        limits: by name, the limits that have late jobs.
+        limits: by gate, the limits that have late jobs.
         exhausted: the limits that jobs have recently reported as exhausted.
         usual: by name, the usual run times of the jobs in ``runs``.
         missing: the names that schedules enqueue, and that no job has.
@@ -108,12 +108,12 @@ def read_backlog(
         is_excused = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
         blockers[job.gate].append(replace(job, has_lingered=False) if is_excused else job)
     names = {run.job_name for run in runs}
-    limits = {declared_name(gate) for gate in gates if gate.startswith(LIMIT)}
+    limits = {gate.removeprefix(LIMIT) for gate in gates if gate.startswith(LIMIT)}
     scheduled = stuck.list_scheduled_names(connection, limit=ROWS_AT_MOST)
     return Backlog(
         blocked=blocked,
         blockers=dict(blockers),
-        limits={rule.name: rule for rule in stuck.list_limit_rules(connection, limits)},
+        limits={rule.gate: rule for rule in stuck.list_limit_rules(connection, limits)},
         exhausted=list_exhausted_limits(connection, walked=COUNT_AT_MOST),
         runs=runs,
         usual=read_usual_times(connection, names, most=100, within=USUAL_WITHIN),

@@ -171,7 +171,7 @@ class Tracer:
 
     def _of_gate(self, key: str, blocked: Sequence[BlockedJobs]) -> Problem:
         gate = blocked[0].gate
-        if gate.startswith(LIMIT) and (limit := self._backlog.limits.get(declared_name(gate))):
+        if limit := self._backlog.limits.get(gate):
             return report.limit_problem(limit, blocked, self._backlog.blockers.get(gate, []))
         if gate in self._pauses:
             return report.paused_job_problem(self._pauses[gate], blocked)
@@ -210,10 +210,10 @@ class Tracer:
             return _Trace(key_of("pause", self._pauses[gate].job_name))
         if gate.startswith(BREAKER) and key_of("breaker", name) in self._known:
             return _Trace(key_of("breaker", name))
-        if gate.startswith(LIMIT) and (limit := self._backlog.limits.get(name)):
+        if limit := self._backlog.limits.get(gate):
             cause = self._cause_of(self._stuck_blocker(gate))
             is_expected = name in self._slow_limits and not cause and not limit.is_zero
-            return _Trace() if is_expected else _Trace(key_of("limit", name), cause)
+            return _Trace() if is_expected else _Trace(report.limit_key(limit), cause)
         queue = self._late[gate][0].queue_name
         if not blockers:
             # Nothing keeps the gate closed, and it is the maintenance process that notices that.

@@ -116,6 +116,13 @@ def _count(blocked: Blocked) -> tuple[int, str]:
     return count, counted(count, has_more=any(jobs.has_more for jobs in blocked))
 
 
+def limit_key(limit: stuck.LimitRule) -> str:
+    """Return its problem's key. One customer's long pause must not hide the others' backlog."""
+    if limit.is_key_paused:
+        return key_of("limit", limit.name, "paused")
+    return key_of("limit", limit.name)
+
+
 def limit_problem(
     limit: stuck.LimitRule, blocked: Blocked, holders: Sequence[stuck.Blocker]
 ) -> Problem:
@@ -130,6 +137,7 @@ def limit_problem(
     return _blocked(
         blocked,
         text % {"name": limit.name, "jobs": jobs},
+        _("The limit is overridden for this job's tenant or key.") if limit.has_override else "",
         _("It allows a concurrency of %(most)d.") % {"most": limit.concurrency}
         if limit.concurrency is not None
         else "",
@@ -137,7 +145,7 @@ def limit_problem(
         _("It is held by %(jobs)s.") % {"jobs": held} if held else "",
         _("Raise it in the admin, under Limits."),
         "" if limit.is_zero else _('If it is slow on purpose, add it to PGJOBS["SLOW_LIMITS"].'),
-        key=key_of("limit", limit.name),
+        key=limit_key(limit),
         subject=Subject.LIMIT,
         name=limit.name,
     )

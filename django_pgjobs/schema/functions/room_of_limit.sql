@@ -23,11 +23,10 @@ LANGUAGE sql STABLE AS $$
         last.used_at,
         first.used_at + rule.period
     FROM (
-        SELECT coalesce(limits.at_a_time_override, limits.at_a_time) AS at_a_time,
-            coalesce(limits.per_period_override, limits.per_period) AS per_period,
-            limits.period + least(limits.period / 50, interval '1 s') AS period
-        FROM limits
-        WHERE limits.name = split_part(substr(asked_gate, 7), '/', 1)
+        SELECT allowed.concurrency AS at_a_time,
+            allowed.per_period,
+            allowed.period + least(allowed.period / 50, interval '1 s') AS period
+        FROM @limit_rule(asked_gate) AS allowed
     ) AS rule
     CROSS JOIN LATERAL (
         SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost

@@ -17,6 +17,20 @@ CREATE TABLE limits (
     )
 );
 
+-- Overrides of a limit for one tenant or key.
+--
+-- Written by operators. They never expire.
+CREATE TABLE pgjobs_limit_overrides (
+    -- 'limit NAME/KEY'. The key 'tenant 7' also covers that tenant's longer keys, such as 'tenant 7,"a"'.
+    gate         text COLLATE "C" NOT NULL,
+    -- Null to leave that number as it is.
+    concurrency  integer,
+    per_period   integer,
+
+    CONSTRAINT pgjobs_limit_overrides_pkey PRIMARY KEY (gate),
+    CONSTRAINT pgjobs_limit_overrides_numbers CHECK (least(concurrency, per_period) >= 0)
+);
+
 -- The permits that jobs hold.
 --
 -- Written by workers. A permit counts only while the attempt that took it runs, so it needs no release and can't be

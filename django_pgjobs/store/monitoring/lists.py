@@ -152,6 +152,7 @@ class LimitRow:
         opens_in: the time until an earlier start stops counting against the rate, or None.
         waiting: jobs that the limit blocks, counted up to a bound.
         exhausted_for: the time left if a job has reported it as exhausted, or None.
+        has_override: whether its key or its tenant has an override.
     """
 
     name: str
@@ -164,6 +165,7 @@ class LimitRow:
     opens_in: timedelta | None
     waiting: int
     exhausted_for: timedelta | None
+    has_override: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,7 +121,7 @@ ORDER BY run.schedule_id,
 --
 -- starts   text[]  the first gate of each range to list
 -- ends     text[]  the first gate after each range
--- walked   int     maximum keys to visit per range and kind: with blocked jobs, with permits held, recently used, exhausted
+-- walked   int     maximum keys to visit per range and kind: blocking, with permits held, recently used, overridden, exhausted
 -- counted  int     count each key's blocked jobs up to this number
 -- limit    int     at least 1
 -- skipped  int     the number of rows on earlier pages
@@ -188,6 +188,8 @@ gates AS (
     UNION
     SELECT used.gate FROM used WHERE used.step > 0
     UNION
+    SELECT pgjobs_overridden_gates(ranges.low, ranges.high, %(walked)s::integer) FROM ranges
+    UNION
     SELECT @LIMIT_GATE || @gate_subject(exhausted.gate)
     FROM ranges
     CROSS JOIN LATERAL (
@@ -201,17 +203,19 @@ gates AS (
 )
 SELECT limits.name,
     coalesce(substr(@gate_subject(gates.gate), length(limits.name) + 2), '') AS key,
-    coalesce(limits.at_a_time_override, limits.at_a_time) - room.seats AS inside,
-    coalesce(limits.at_a_time_override, limits.at_a_time) AS at_a_time,
-    coalesce(limits.per_period_override, limits.per_period) - room.uses AS used,
-    coalesce(limits.per_period_override, limits.per_period) AS per_period,
+    rule.concurrency - room.seats AS inside,
+    rule.concurrency AS at_a_time,
+    rule.per_period - room.uses AS used,
+    rule.per_period AS per_period,
     limits.period,
     room.opens_at - clock.now AS opens_in,
     line.count AS waiting,
-    @exhausted_until(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) - clock.now AS exhausted_for
+    @exhausted_until(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) - clock.now AS exhausted_for,
+    rule.has_override
 FROM limits
 CROSS JOIN (SELECT clock_timestamp() AS now) AS clock
 LEFT JOIN gates ON split_part(@gate_subject(gates.gate), '/', 1) = limits.name
+CROSS JOIN LATERAL @limit_rule(coalesce(gates.gate, @LIMIT_GATE || limits.name)) AS rule
 LEFT JOIN LATERAL room_of_limit(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) AS room ON true
 CROSS JOIN LATERAL @count_up_to(%(counted)s::integer, jobs_active, jobs_active.held_by = gates.gate) AS line
 WHERE gates.gate IS NOT NULL

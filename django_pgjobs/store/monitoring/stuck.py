@@ -51,12 +51,20 @@ class Blocker:
 
 @dataclass(frozen=True, slots=True)
 class LimitRule:
-    """What a limit allows. None means no limit."""
+    """What a limit allows at one gate. None means no limit.
+
+    Attributes:
+        has_override: whether the gate's key or its tenant has an override.
+        is_key_paused: whether that override is 0.
+    """
 
     name: str
     concurrency: int | None
     per_period: int | None
     period: timedelta
+    gate: str
+    has_override: bool
+    is_key_paused: bool
 
     @property
     def is_zero(self) -> bool:

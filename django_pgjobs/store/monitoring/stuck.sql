@@ -159,15 +159,18 @@ LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
 
 -- observe/list_limit_rules: list what limits allow, with the operator's overrides.
 --
--- names  text[]
+-- names  text[]  'NAME' or 'NAME/KEY'
 --
--- Returns `name`, `concurrency` and `per_period` (each null for no limit), and `period`.
-SELECT limits.name,
-    coalesce(limits.at_a_time_override, limits.at_a_time) AS concurrency,
-    coalesce(limits.per_period_override, limits.per_period) AS per_period,
-    limits.period
-FROM limits
-WHERE limits.name = ANY (%(names)s::text[])
+-- Returns one row for each whose limit exists; see LimitRule for the columns.
+SELECT rule.name,
+    rule.concurrency,
+    rule.per_period,
+    rule.period,
+    asked.gate,
+    rule.has_override,
+    rule.is_key_paused
+FROM (SELECT @LIMIT_GATE || unnest(%(names)s::text[]) AS gate) AS asked
+CROSS JOIN LATERAL @limit_rule(asked.gate) AS rule
 
 
 -- observe/list_long_runs: list the running jobs that may be hung, the longest running first.

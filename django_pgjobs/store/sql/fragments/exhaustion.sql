@@ -24,8 +24,7 @@
     FROM room_of_limit(@gate, @time) AS free
     CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
     CROSS JOIN LATERAL (
-        SELECT least(coalesce(at_a_time_override, at_a_time), coalesce(per_period_override, per_period), 1) > 0 AS is_open
-        FROM limits
-        WHERE limits.name = split_part(@gate_subject(@gate), '/', 1)
+        SELECT least(rule.concurrency, rule.per_period, 1) > 0 AS is_open
+        FROM @limit_rule(@gate) AS rule
     ) AS setting
 )

@@ -1,0 +1,180 @@
+"""The form that overrides a limit for one tenant or key."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from django import forms
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration.operations.limit_keys import declarations_of, override_key, stored_key
+from ...administration.operations.limits import COLUMNS
+from ...conf import get_connection
+from ...definitions.definition import is_text
+from ...definitions.gates.keys import LONGEST, shared_key, split_key
+from ...definitions.gates.limits import Limit as Declaration
+from ...exceptions import OperationError
+from ...models import Limit
+from ...models.internal import LimitOverride
+from ...observability.durations import duration
+from ...schema.gate_names import LIMIT
+from ...shards import on_shard
+from ...store.gates.overrides import may_override_keys
+from ..common.base import LinkedAdmin, is_storable, reason_field
+from ..common.fields import TenantField, count_field
+from ..common.links import admin_url
+from .limit_pages import label_keys
+from .limits import resume_field
+
+_HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
+
+
+class OverrideForm(forms.Form):
+    """The numbers of an override."""
+
+    concurrency = count_field(gettext_lazy("Concurrency override"), _HELP)
+    per_period = count_field(gettext_lazy("Per-period override"), _HELP)
+    resume = resume_field()
+    reason = reason_field(required=False)
+
+    def read_key(self) -> str:
+        """Return the stored key to override."""
+        return str(self.initial["key"])
+
+    def read_numbers(self) -> dict[str, int | None]:
+        """Return the numbers to write. None removes one."""
+        return {option: self.cleaned_data[option] for option in COLUMNS}
+
+
+class NewOverrideForm(OverrideForm):
+    """Also asks for the tenant or key, which doesn't need to have had a job yet."""
+
+    def __init__(self, data: Any, declaration: Declaration) -> None:
+        super().__init__(data)
+        self._declaration = declaration
+        fields: dict[str, forms.Field] = {}
+        if declaration.per_tenant:
+            tenant = TenantField(label=_("Tenant"), help_text=_("Its name, id or UUID."))
+            tenant.among = None
+            fields["tenant"] = tenant
+        help_text = _("Text, an id or a UUID.")
+        if declaration.per_tenant:
+            help_text += " " + _("Leave empty for each of the tenant's keys.")
+        for name in declaration.by:
+            fields[f"arg-{name}"] = forms.CharField(
+                label=name, help_text=help_text, required=not declaration.per_tenant
+            )
+        self.fields = fields | self.fields
+        del self.fields["resume"]
+
+    def read_key(self) -> str:
+        """Return the stored key of what was entered, or raise OperationError."""
+        tenant = self.cleaned_data.get("tenant", ...)
+        values = tuple(self.cleaned_data[f"arg-{name}"] for name in self._declaration.by)
+        if not any(values):
+            return stored_key(self._declaration, tenant=tenant)
+        if not all(values):
+            raise OperationError(_("Fill in all parts of the key, or none."))
+        key = values if len(values) > 1 else values[0]
+        return stored_key(self._declaration, tenant=tenant, key=key)
+
+    def read_numbers(self) -> dict[str, int | None]:
+        """Leave out the empty fields, which must not lift a pause that the form didn't show."""
+        numbers = super().read_numbers()
+        if all(number is None for number in numbers.values()):
+            raise OperationError(_("Enter at least one number."))
+        return {option: number for option, number in numbers.items() if number is not None}
+
+
+def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Override the limit ``name`` for a stored ``key``, or else for one that the user enters."""
+    if not page.has_change_permission(request):
+        raise PermissionDenied
+    limit = page.get_object(request, request.GET.get("name", ""))
+    if limit is None:
+        raise Http404("There is no such limit.")
+    if not page.has_change_permission(request, limit):
+        raise PermissionDenied
+    key = request.GET.get("key", "")
+    data = request.POST if request.method == "POST" else None
+    form = _form_of_key(data, limit, key) if key else _form_of_new_key(data, limit)
+    back = admin_url(request, "limit")
+    if form.is_valid():
+        try:
+            _save(page, request, limit, form)
+        except OperationError as error:
+            form.add_error(None, str(error))
+        else:
+            return HttpResponseRedirect(back)
+    return page.render(
+        request,
+        "pgjobs/confirm.html",
+        title=_("Override limit %(name)s") % {"name": limit.name},
+        paragraphs=_describe(limit, key),
+        form=form,
+        button=_("Save override"),
+        alternative={
+            "url": admin_url(request, "limit", "change", limit.name),
+            "label": _("Change for all"),
+        },
+        back=back,
+    )
+
+
+def _form_of_key(data: Any, limit: Limit, key: str) -> OverrideForm:
+    tenant, arguments = split_key(key)
+    if not is_storable(tenant or 0) or (arguments and not is_text(arguments, LONGEST)):
+        raise Http404("No job can have this key.")
+    return OverrideForm(data, initial={"key": key, **_read_override(limit, key)})
+
+
+def _read_override(limit: Limit, key: str) -> dict[str, Any]:
+    if not may_override_keys(get_connection()):
+        return {}
+    stored = LimitOverride.objects.filter(gate=f"{LIMIT}{limit.name}/{key}")
+    return dict(stored.values(*COLUMNS).first() or {})
+
+
+def _form_of_new_key(data: Any, limit: Limit) -> OverrideForm:
+    for declaration in declarations_of(limit.name):
+        if declaration.per_tenant or declaration.by:
+            return NewOverrideForm(data, declaration)
+    raise Http404("No job declares this limit with per_tenant or by.")
+
+
+def _save(page: LinkedAdmin, request: HttpRequest, limit: Limit, form: OverrideForm) -> None:
+    key = form.read_key()
+    reason = form.cleaned_data["reason"]
+    resume = form.cleaned_data.get("resume", False)
+    with on_shard(None):
+        override_key(request.user, limit.name, key, reason, resume=resume, **form.read_numbers())
+    text = _("Limit %(name)s was changed only for %(key)s.")
+    values = {"name": limit.name, "key": label_keys([key])[key]}
+    page.message_user(request, text % values, messages.SUCCESS)
+
+
+def _describe(limit: Limit, key: str) -> list[str]:
+    """Say which jobs the form changes, and what applies to the others."""
+    if key:
+        scope = _("This changes the limit only for %(key)s.") % {"key": label_keys([key])[key]}
+    else:
+        scope = _("This changes the limit only for the jobs that you specify below.")
+    others = _("Default concurrency: %(concurrency)s. Default rate: %(rate)s per %(period)s.") % {
+        "concurrency": _("unlimited") if limit.seats is None else limit.seats,
+        "rate": _("unlimited") if limit.uses is None else limit.uses,
+        "period": duration(limit.period),
+    }
+    if 0 in {limit.at_a_time_override, limit.per_period_override}:
+        others = _("The limit is paused for all jobs. An override applies once that is lifted.")
+    tenant, arguments = split_key(key)
+    if arguments and _read_override(limit, shared_key({}, (), tenant_id=tenant)):
+        inherited = _(
+            "The tenant has an override too, on its own row. It applies where a field is empty, "
+            "and its 0 pauses all keys."
+        )
+        return [scope, others, inherited]
+    return [scope, others]

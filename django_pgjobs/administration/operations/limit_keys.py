@@ -1,0 +1,141 @@
+"""Override a limit for one tenant or key."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.db import connections, transaction
+from django.db.models import Q
+
+from ...conf import get_connection
+from ...definitions.gates.keys import encoded_argument, shared_key, split_key
+from ...definitions.gates.limits import Limit
+from ...definitions.registry import registry
+from ...exceptions import InvalidPayload, OperationError
+from ...models.internal import LimitOverride, LimitUse
+from ...parsing.suggestions import suggest
+from ...parsing.tenants import plain_tenant, tenant_problems
+from ...producer.gates.after_commit import unblock_after_commit
+from ...producer.gates.unblocking import GATES_AT_MOST
+from ...schema.gate_names import EXHAUSTED, LIMIT
+from ...store.gates.overrides import may_override_keys
+from ...store.gates.unblocking import list_blocked_gates
+from ..access.actors import Actor, require
+from ..access.audit import record
+from ..all_shards import on_all_shards
+from .limits import CHANGE_LIMIT, read_numbers, store_declared
+from .reasons import check_reason
+
+
+def declarations_of(name: str) -> list[Limit]:
+    """Return each job's declaration of a limit. They can differ in ``by`` and ``per_tenant``."""
+    return [limit for job in registry for limit in job.limits if limit.name == name]
+
+
+def stored_key(limit: Limit | str, *, tenant: Any = ..., key: Any = ...) -> str:
+    """Return the key that workers derive for a tenant, for the values of ``by``, or for both.
+
+    Raises:
+        OperationError: no job of the limit can have such a key.
+    """
+    tenant_id = None
+    if tenant is not ...:
+        tenant_id = plain_tenant(tenant)
+        for problem in tenant_problems(tenant_id):
+            raise OperationError(problem)
+    declarations = [limit] if isinstance(limit, Limit) else declarations_of(limit)
+    if not declarations:
+        known = sorted(declared.name for declared in registry.limits())
+        raise OperationError(
+            f"No job in this process declares the limit {limit!r}. {suggest(str(limit), known)}"
+        )
+    for declared in declarations:
+        if not _mismatch(declared, tenant_id, key):
+            arguments = _encode_key(declared, key)
+            return shared_key(arguments, list(arguments), tenant_id=tenant_id)
+    first = declarations[0]
+    raise OperationError(f"The limit {first.name!r} {_mismatch(first, tenant_id, key)}")
+
+
+def _mismatch(limit: Limit, tenant_id: int | None, key: Any) -> str | None:
+    """Explain why an override would apply to none of a limit's jobs."""
+    if tenant_id is not None and not limit.per_tenant:
+        return "is shared by all tenants. Declare it with per_tenant=True to override it for one."
+    if key is ...:
+        return None
+    if not limit.by:
+        return "has no keys, because it is declared without by."
+    if tenant_id is None and limit.per_tenant:
+        return "is counted per tenant, so a key also needs its tenant."
+    if len(limit.by) > 1 and not (isinstance(key, tuple) and len(key) == len(limit.by)):
+        return f"needs a tuple as its key, with the values of {', '.join(limit.by)}."
+    return None
+
+
+def _encode_key(limit: Limit, key: Any) -> dict[str, Any]:
+    if key is ...:
+        return {}
+    values = key if len(limit.by) > 1 else (key,)
+    try:
+        return {
+            name: encoded_argument(value, name)
+            for name, value in zip(limit.by, values, strict=True)
+        }
+    except InvalidPayload as error:
+        raise OperationError(f"No job can have this key. {error}") from None
+
+
+@on_all_shards
+def override_key(
+    actor: Actor, name: str, key: str, reason: str, *, resume: bool = False, **numbers: int | None
+) -> None:
+    """Like ``override_limit``, for one ``stored_key``. None removes that number's override.
+
+    Every shard gets it, because a tenant's jobs in a pinned queue are not on the tenant's shard.
+    """
+    require(actor, CHANGE_LIMIT)
+    check_reason(reason)
+    numbers = read_numbers(numbers)
+    connection = get_connection()
+    _require_table(connection.alias)
+    subject = f"{name}/{key}"
+    gate = LIMIT + subject
+    details = {option: str(number) for option, number in numbers.items()}
+    with transaction.atomic(using=connection.alias):
+        store_declared(name)
+        overrides = LimitOverride.objects.using(connection.alias)
+        overrides.update_or_create(gate=gate, defaults=numbers)
+        overrides.filter(gate=gate, concurrency=None, per_period=None).delete()
+        if resume:
+            report = EXHAUSTED + subject
+            is_report = Q(gate=report) | Q(gate__startswith=f"{report},")
+            LimitUse.objects.using(connection.alias).filter(is_report).delete()
+            details["resume"] = "True"
+        tenant_id, _arguments = split_key(key)
+        tenants = None if tenant_id is None else [tenant_id]
+        record(actor, "change limit", subject, tenants=tenants, reason=reason, details=details)
+        _wake(gate)
+
+
+def _wake(gate: str) -> None:
+    """Unblock the jobs at a gate and its first longer keys. Maintenance finds any others."""
+    prefix = f"{gate},"
+    following = list_blocked_gates(get_connection(), after=prefix, limit=GATES_AT_MOST)
+    unblock_after_commit([gate, *(other for other in following if other.startswith(prefix))])
+
+
+def _require_table(alias: str) -> None:
+    if not may_override_keys(connections[alias]):
+        raise OperationError(
+            f"This database role can't override a limit for one tenant or key on {alias!r}. Run "
+            "migrate, and then the script from pgjobs_roles."
+        )
+
+
+def copy_overrides(tenant_id: int, *, source: str, target: str) -> None:
+    """Copy a tenant's overrides to another shard, which may be newer than they are."""
+    if not may_override_keys(connections[source]):
+        return
+    key = shared_key({}, (), tenant_id=tenant_id)
+    for override in LimitOverride.objects.using(source).filter(gate__regex=f"^[^/]*/{key}(,|$)"):
+        override.save(using=target)

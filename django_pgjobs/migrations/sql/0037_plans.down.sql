@@ -1,0 +1,67 @@
+-- 0037_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+--
+-- Locks: no table.
+
+CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
+RETURNS TABLE (
+    seats     bigint,
+    uses      bigint,
+    -- A job that needs more than there is takes all of it.
+    most      integer,
+    period    interval,
+    total     bigint,
+    used_at   timestamptz,
+    -- When the oldest use is over that still counts.
+    opens_at  timestamptz
+)
+LANGUAGE sql STABLE AS $$
+    SELECT rule.at_a_time - inside.cost,
+        rule.per_period - coalesce(last.total - first.total + first.cost, 0),
+        greatest(1, least(rule.at_a_time, rule.per_period)),
+        rule.period,
+        coalesce(last.total, 0),
+        last.used_at,
+        first.used_at + rule.period
+    FROM (
+        SELECT coalesce(limits.at_a_time_override, limits.at_a_time) AS at_a_time,
+            coalesce(limits.per_period_override, limits.per_period) AS per_period,
+            limits.period + least(limits.period / 50, interval '1 s') AS period
+        FROM limits
+        WHERE limits.name = split_part(substr(asked_gate, 7), '/', 1)
+    ) AS rule
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost
+        FROM job_seats
+        WHERE job_seats.gate = asked_gate
+            AND rule.at_a_time IS NOT NULL
+            AND (
+                SELECT jobs_active.fence_token
+                FROM jobs_active
+                WHERE jobs_active.id = job_seats.job_id
+            ) = job_seats.fence_token
+    ) AS inside
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = asked_gate
+            AND rule.per_period IS NOT NULL
+        ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
+        LIMIT 1
+    ) AS last ON true
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.cost,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = asked_gate
+            AND rule.per_period IS NOT NULL
+            AND limit_uses.used_at > asked_at - rule.period
+        ORDER BY limit_uses.used_at, limit_uses.total
+        LIMIT 1
+    ) AS first ON true
+$$;
+
+DROP FUNCTION pgjobs_override_of;
+
+DROP FUNCTION pgjobs_overridden_gates;

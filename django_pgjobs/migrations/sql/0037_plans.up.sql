@@ -1,0 +1,102 @@
+-- 0037_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+--
+-- Locks: no table.
+
+CREATE FUNCTION pgjobs_overridden_gates(low text, high text, most integer)
+RETURNS SETOF text
+LANGUAGE plpgsql STABLE ROWS 10 AS $$
+BEGIN
+    IF has_table_privilege('pgjobs_limit_overrides'::text, 'SELECT') THEN
+        RETURN QUERY
+        SELECT overrides.gate
+        FROM pgjobs_limit_overrides AS overrides
+        WHERE overrides.gate >= low
+            AND overrides.gate < high
+        ORDER BY overrides.gate
+        LIMIT most;
+    END IF;
+END
+$$;
+
+CREATE FUNCTION pgjobs_override_of(asked_gate text)
+RETURNS TABLE (concurrency integer, per_period integer)
+LANGUAGE plpgsql STABLE ROWS 1 AS $$
+BEGIN
+    IF strpos(asked_gate, '/') > 0 AND has_table_privilege('pgjobs_limit_overrides'::text, 'SELECT') THEN
+        SELECT CASE WHEN of_tenant.concurrency = 0 THEN 0 ELSE coalesce(of_key.concurrency, of_tenant.concurrency) END,
+            CASE WHEN of_tenant.per_period = 0 THEN 0 ELSE coalesce(of_key.per_period, of_tenant.per_period) END
+        INTO concurrency, per_period
+        FROM (SELECT substring(asked_gate FROM '^[^/]*/tenant -?[0-9]+') AS gate) AS tenant
+        LEFT JOIN pgjobs_limit_overrides AS of_tenant ON of_tenant.gate = tenant.gate
+        LEFT JOIN pgjobs_limit_overrides AS of_key ON of_key.gate = asked_gate;
+    END IF;
+    RETURN NEXT;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION room_of_limit(asked_gate text, asked_at timestamptz)
+RETURNS TABLE (
+    seats     bigint,
+    uses      bigint,
+    most      integer,
+    period    interval,
+    total     bigint,
+    used_at   timestamptz,
+    opens_at  timestamptz
+)
+LANGUAGE sql STABLE AS $$
+    SELECT rule.at_a_time - inside.cost,
+        rule.per_period - coalesce(last.total - first.total + first.cost, 0),
+        greatest(1, least(rule.at_a_time, rule.per_period)),
+        rule.period,
+        coalesce(last.total, 0),
+        last.used_at,
+        first.used_at + rule.period
+    FROM (
+        SELECT allowed.concurrency AS at_a_time,
+            allowed.per_period,
+            allowed.period + least(allowed.period / 50, interval '1 s') AS period
+        FROM (
+            SELECT declared.name,
+                coalesce(CASE WHEN declared.at_a_time_override = 0 THEN 0 ELSE coalesce(own.concurrency, declared.at_a_time_override) END, declared.at_a_time) AS concurrency,
+                coalesce(CASE WHEN declared.per_period_override = 0 THEN 0 ELSE coalesce(own.per_period, declared.per_period_override) END, declared.per_period) AS per_period,
+                declared.period,
+                coalesce(own.concurrency, own.per_period) IS NOT NULL AS has_override,
+                least(own.concurrency, own.per_period, 1) = 0 AS is_key_paused
+            FROM limits AS declared
+            CROSS JOIN pgjobs_override_of(asked_gate) AS own
+            WHERE declared.name = split_part(substr(asked_gate, strpos(asked_gate, ' ') + 1), '/', 1)
+        ) AS allowed
+    ) AS rule
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost
+        FROM job_seats
+        WHERE job_seats.gate = asked_gate
+            AND rule.at_a_time IS NOT NULL
+            AND (
+                SELECT jobs_active.fence_token
+                FROM jobs_active
+                WHERE jobs_active.id = job_seats.job_id
+            ) = job_seats.fence_token
+    ) AS inside
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = asked_gate
+            AND rule.per_period IS NOT NULL
+        ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
+        LIMIT 1
+    ) AS last ON true
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.cost,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = asked_gate
+            AND rule.per_period IS NOT NULL
+            AND limit_uses.used_at > asked_at - rule.period
+        ORDER BY limit_uses.used_at, limit_uses.total
+        LIMIT 1
+    ) AS first ON true
+$$;
