@@ -14,7 +14,7 @@ from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
 from django.db import connections, router
-from django.db.models.signals import post_migrate, pre_migrate
+from django.db.models.signals import post_migrate, post_save, pre_migrate
 from django.utils.translation import gettext_lazy as _
 
 from .conf import PgJobsSettings, get_settings, get_shards
@@ -45,6 +45,8 @@ class PgJobsConfig(AppConfig):
         from .celery.discovery import discover, find_definition  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
+        from .definitions.tenancy.schedule_keys import keep_key_on_save  # noqa: PLC0415
+        from .models import CronSchedule  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
         from .producer import web_requests  # noqa: F401, PLC0415
 
@@ -71,6 +73,7 @@ class PgJobsConfig(AppConfig):
         if settings.email_options:
             # This declares the limits.
             from . import mail  # noqa: F401, PLC0415
+        post_save.connect(keep_key_on_save, sender=CronSchedule, dispatch_uid=__name__)
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
 

@@ -30,6 +30,7 @@
     │   ├── UndecodablePayload
     │   └── JobTimeout
     ├── EventRefused                   by an outbox target
+    ├── TenantKeyUnknown               when code reads the tenant of a job
     ├── ResultNotStored                when code reads the result of a job
     ├── ShardUnavailable               by operations on several databases
     └── OperationError                 by operations such as cancel and redrive
@@ -247,6 +248,10 @@ class EventRefused(PgJobsError):
 
 class ResultNotStored(PgJobsError):
     """A job is completed, but its result could not be stored. The message says why."""
+
+
+class TenantKeyUnknown(PgJobsError):
+    """A job's tenant id may be a hash, and the UUID or string that it stands for is not known."""
 
 
 class ShardUnavailable(PgJobsError):

@@ -15,7 +15,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models.query_utils import DeferredAttribute
 from django.db.models.sql.compiler import SQLCompiler
 
-from .parsing.tenants import plain_tenant
+from .parsing.tenants import HashedTenant, keyed_tenant, plain_tenant
 from .states import JobStatus
 
 if TYPE_CHECKING:
@@ -92,7 +92,12 @@ class IntervalField(IntervalBase):
 class _TenantAttribute(DeferredAttribute):
     def __set__(self, instance: models.Model, value: Any) -> None:
         # Converted on assignment, so that validation, signals and routing see the id.
-        vars(instance)[self.field.attname] = value if type(value) is int else plain_tenant(value)
+        tenant = value if type(value) is int else keyed_tenant(value)
+        if type(tenant) is HashedTenant:
+            # A schedule stores the key when it is saved.
+            vars(instance)["_hashed_tenant"] = tenant
+            tenant = int(tenant)
+        vars(instance)[self.field.attname] = tenant
 
     def __delete__(self, instance: models.Model) -> None:
         del vars(instance)[self.field.attname]

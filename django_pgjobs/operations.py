@@ -233,7 +233,7 @@ def enqueue(
     user: Actor = None,
     **options: Any,
 ) -> EnqueuedJob:
-    """Enqueue a job with the ``options`` of ``using()``. It has no tenant unless you pass one."""
+    """Enqueue a job with the ``options`` of ``using()``. The current tenant does not apply."""
     given = {} if arguments is None else arguments
     return enqueueing.enqueue_job(user, job, given, reason=reason, **options)
 

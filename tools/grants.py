@@ -46,7 +46,9 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 #: Producers leave unblocking to workers and maintenance, because it can finish jobs.
 #: They read output only with a grant of their own, like results. Only handlers have next runs.
 #: The owner of the tables moves tenants and adopts copies.
+#: Workers write no schedules.
 LEFT_OUT: Final = {
+    "worker": {"schedule_keys.py"},
     "admin": {"copies.py", "tenant_moves.py"},
     "producer": {"dependents.py", "next_runs.py", "output.py", "unblocking.py"},
 }
@@ -117,6 +119,7 @@ PRIVATE: Final = frozenset(
         "progress",
         "reason",
         "result",
+        "tenant_key",
         "traceback",
         "waits_for",
         # Keys of breakers are values of arguments, and batches are named after their subjects.
@@ -349,7 +352,7 @@ def derive(connection: psycopg.Connection[Any]) -> str:
             _add_pages(rights)
         if role == "producer":
             # What get_job() reads through the ORM.
-            rights.columns["jobs_completed", "SELECT"] |= {"job_name", "tenant_id"}
+            rights.columns["jobs_completed", "SELECT"] |= {"job_name", "tenant_id", "meta"}
             rights.columns["job_attempts", "SELECT"].add("finished_at")
         else:
             # They check whether the migrations have been applied, and whose database it is.

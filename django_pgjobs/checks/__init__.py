@@ -29,6 +29,7 @@ from ..definitions.attempts.middleware import find_factory
 from ..definitions.discovery import has_cron_in_tasks_modules
 from ..definitions.registry import registry
 from ..definitions.schedules.mistakes import find_mistakes
+from ..definitions.tenancy.model import find_name_source
 from ..producer.guards.mistakes import is_test_run
 from ..producer.guards.wrappers import is_wrapped
 from ..routers import PgJobsRouter
@@ -49,12 +50,13 @@ def check_settings(**kwargs: Any) -> list[CheckMessage]:
     for key, paths in (
         ("META_PROCESSORS", settings.meta_processors),
         ("OPERATOR_TENANTS", [settings.operator_tenants]),
-        ("TENANT_NAMES", [settings.tenant_names]),
         ("SHARD_OF_TENANT", [settings.shard_of_tenant]),
         ("CURRENT_TENANT", [settings.current_tenant]),
     ):
         named = [path for path in paths if path is not None]
         problems += _problems_of_paths(partial(find_function, key), named)
+    if settings.tenant_names is not None:
+        problems += _problems_of_paths(find_name_source, [settings.tenant_names])
     if settings.tracing is not None and find_spec("opentelemetry") is None:
         problems.append(
             Error(

@@ -232,8 +232,8 @@ class PgJobsSettings:
     release: str = ""
     #: Dotted path of a function that returns the tenants a user may see, or None for all.
     operator_tenants: str | None = None
-    #: Dotted path of your tenant model, or of a function that takes a list of tenant ids and
-    #: returns their names by id. The admin shows the names and searches them.
+    #: Your tenant model, as "app.Model" or a dotted path, or the path of a function that takes a
+    #: list of tenant ids and returns their names by id. The admin shows and searches the names.
     tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
     current_tenant: str | None = None

@@ -35,6 +35,7 @@ from .gates.limits import Limit, limits_of
 from .gates.uniqueness import policy_of, unique_names
 from .pools import THREADS
 from .retries import BackoffPolicy, Exceptions, exceptions_of
+from .tenancy.arguments import tenant_by_problems
 from .validation import (
     MAX_NAME_BYTES,
     PRIORITIES,
@@ -115,6 +116,7 @@ class JobDefinition:
     former_names: Sequence[str] = ()
     redact: Sequence[str] = ()
     large_payload: bool = False
+    tenant_by: str | None = None
     context_parameter: str | None = dataclasses.field(init=False)
     is_async: bool = dataclasses.field(init=False)
     signature: inspect.Signature = dataclasses.field(init=False)
@@ -156,8 +158,10 @@ class JobDefinition:
         if self.unique_by is not None or self.key_policy:
             object.__setattr__(self, "unique_by", unique_names(self.unique_by, signature))
         _reject(self, option_problems(self))
-        _reject(self, encrypt_problems(self, signature) + redact_problems(self, signature))
         object.__setattr__(self, "signature", signature)
+        _reject(self, redact_problems(self, signature))
+        _reject(self, tenant_by_problems(self))
+        _reject(self, encrypt_problems(self, signature))
         _reject(self, hook_argument_problems(self))
         object.__setattr__(self, "_defaults", self._key_defaults())
         object.__setattr__(self, "_keywords", keywords_of(signature))

@@ -11,7 +11,7 @@ GRANT SELECT, INSERT, UPDATE (job_id, taken_at, expires_at) ON job_keys TO :"pro
 GRANT SELECT, INSERT (gate, job_id), UPDATE (place), DELETE ON job_places TO :"producer";
 GRANT SELECT (heartbeat_at, channel, idle_queues) ON job_workers TO :"producer";
 GRANT SELECT (id, tenant_id, epoch, created_at, scheduled_at, expires_at, started_at, locked_at, status, claims, priority, job_name, queue_name, idempotency_key, group_key, batch_id, held_by, meta), INSERT (id, tenant_id, epoch, created_at, scheduled_at, expires_at, status, max_attempts, priority_worth, priority, payload_version, job_name, queue_name, idempotency_key, group_key, payload, meta), UPDATE (epoch, scheduled_at, expires_at, status, priority, payload_version, idempotency_key, group_key, batch_id, held_by, held_cost, payload, meta) ON jobs_active TO :"producer";
-GRANT SELECT (id, tenant_id, started_at, completed_at, status, job_name, batch_id, fingerprint, end_reason, cause_id) ON jobs_completed TO :"producer";
+GRANT SELECT (id, tenant_id, started_at, completed_at, status, job_name, batch_id, fingerprint, meta, end_reason, cause_id) ON jobs_completed TO :"producer";
 GRANT SELECT (batch_id, status, fingerprint) ON pgjobs_batch_outcomes TO :"producer";
 GRANT INSERT (exchange, position, routing_key, payload) ON pgjobs_celery_bus TO :"producer";
 GRANT SELECT, INSERT, UPDATE (is_success, result), DELETE ON pgjobs_celery_chord_parts TO :"producer";

@@ -7,17 +7,17 @@ import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterable
 from contextlib import ExitStack
-from functools import lru_cache
 from time import monotonic
 from typing import Any, Final, TypeVar
 
-from django.db import connections, models, transaction
+from django.db import connections, transaction
 from django.utils.text import Truncator
 
-from ..conf import find_function, get_connection, get_settings, get_shards
+from ..conf import get_connection, get_settings, get_shards
+from ..definitions.tenancy.model import find_keys, find_name_source, is_hashed, is_model, read_keys
 from ..models import ActiveJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
-from ..parsing.tenants import UUID_TEXT, parse_tenant, tenant_number
+from ..parsing.tenants import UUID_TEXT, may_be_hash, parse_tenant
 from ..shards import ask_each
 
 logger = logging.getLogger("django_pgjobs")
@@ -27,7 +27,7 @@ T = TypeVar("T")
 #: The most tenants whose names one request compares with a search.
 SEARCHED_AT_MOST: Final = 10_000
 
-#: The most jobs, or keys of the project's model, that are read to find tenants.
+#: The most jobs that are read to find tenants.
 _READ_AT_MOST: Final = 100_000
 
 #: Tenants per statement on the history, where each costs an index lookup in every partition.
@@ -35,10 +35,6 @@ _AT_ONCE: Final = 125
 
 _BIGINT: Final = range(-(2**63), 2**63)
 _ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UUID_TEXT})", re.I)
-_HASHED: Final = (models.UUIDField, models.CharField, models.TextField)
-
-#: For each model whose primary keys are hashed, the key of each id. An id's key never changes.
-_keys: Final[dict[object, dict[int, Any]]] = {}
 
 #: Straightens apostrophes and quotation marks, and drops combining accents.
 _PLAIN: Final = str.maketrans(
@@ -100,7 +96,7 @@ def label_of(tenant: int, names: dict[int, str] | None = None) -> str:
     names = names_of([tenant]) if names is None else names
     if not (name := Truncator(" ".join(names.get(tenant, "").split())).chars(80)):
         return str(tenant)
-    return f"{name} ({tenant})" if abs(tenant) < 10**12 else name
+    return name if may_be_hash(abs(tenant)) else f"{name} ({tenant})"
 
 
 def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
@@ -108,7 +104,7 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     ids = sorted(set(tenant_ids) - {0})
 
     def read(source: Any) -> dict[int, str]:
-        found = _rows_of(source, ids) if _is_model(source) else dict(source(ids))
+        found = _rows_of(source, ids) if is_model(source) else dict(source(ids))
         return {tenant: str(found[tenant]) for tenant in ids if found.get(tenant)}
 
     def read_timed(source: Any) -> dict[int, str] | None:
@@ -121,39 +117,19 @@ def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
 
 
 def _rows_of(model: Any, ids: list[int]) -> dict[int, Any]:
-    keys = _keys.get(model, {}) if _is_hashed(model) else {pk: pk for pk in ids}
-    missing = _missing_ids(model, monotonic() // 60)
-    if unknown := set(ids) - keys.keys() - missing:
-        keys = _read_keys(model)
-        missing.update(unknown - keys.keys())
-    rows = model._default_manager.in_bulk([keys[pk] for pk in ids if pk in keys])
-    return {pk: rows.get(keys.get(pk)) for pk in ids}
-
-
-@lru_cache(1)
-def _missing_ids(model: Any, minute: float) -> set[int]:
-    """Return the ids that had no row in this minute. A deleted tenant costs one search in each."""
-    return set()
-
-
-def _is_hashed(model: Any) -> bool:
-    return isinstance(model._meta.pk.get_col("").output_field, _HASHED)
-
-
-def _read_keys(model: Any) -> dict[int, Any]:
-    keys = model._default_manager.order_by().values_list("pk", flat=True)[:_READ_AT_MOST]
-    _keys[model] = {tenant_number(key): key for key in keys if key}
-    return _keys[model]
+    keys = find_keys(model, ids, now=monotonic())
+    rows = model._default_manager.in_bulk(list(keys.values()))
+    return {tenant: rows.get(key) for tenant, key in keys.items()}
 
 
 def ids_of_model(after: int, limit: int) -> set[int] | None:
     """Return the next ids of the project's tenant model, or None if it names no model."""
 
     def read(source: Any) -> set[int] | None:
-        if not _is_model(source):
+        if not is_model(source):
             return None
-        if _is_hashed(source):
-            return set(sorted(pk for pk in _read_keys(source) if pk > after)[:limit])
+        if is_hashed(source):
+            return set(sorted(pk for pk in read_keys(source) if pk > after)[:limit])
         rows = source._default_manager.filter(pk__gt=after).exclude(pk=0).order_by("pk")
         return set(map(int, rows.values_list("pk", flat=True)[:limit]))
 
@@ -193,12 +169,8 @@ def _ask_project(read: Callable[[Any], T]) -> T | None:
                 elif connection.connection is None:
                     # The thread that sends alerts would never close it, even once it is broken.
                     stack.callback(connection.close)
-            return read(find_function("TENANT_NAMES", path))
+            return read(find_name_source(path))
     except Exception:
         # The admin is needed most when the project is broken, so it must keep working.
         logger.exception("PGJOBS['TENANT_NAMES'] failed. Showing tenant ids instead of names.")
         return None
-
-
-def _is_model(source: Any) -> bool:
-    return isinstance(source, type) and issubclass(source, models.Model)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
 
@@ -11,6 +11,8 @@ from django.core.serializers.json import DjangoJSONEncoder
 
 from ..adapters.pickles import unpickled_with_defaults
 from ..definitions.attempts.faults import blaming
+from ..definitions.tenancy.keys import key_of_tenant
+from ..parsing.tenants import TenantKey
 from ..schema.faults import Fault
 
 #: The content type of ``Event.as_json()``.
@@ -39,7 +41,7 @@ class Event:
         address: The destination within the target: a topic, a queue or a URL.
         uid: The same in every delivery, and never that of another event. Targets send it as the
             deduplication id of the message. Defaults to ``id``.
-        tenant_id: The tenant that it was published for, or 0. It is not sent.
+        tenant_id: The id of the tenant that it was published for, or 0. It is not sent.
 
     See: https://github.com/cloudevents/spec
     """
@@ -53,9 +55,19 @@ class Event:
     address: str
     uid: str = ""
     tenant_id: int = 0
+    _tenant_key: str | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "uid", self.uid or self.id)
+
+    @property
+    def tenant(self) -> TenantKey | None:
+        """The tenant's id, UUID or primary key, as it was passed. None if there is no tenant.
+
+        Raises:
+            TenantKeyUnknown: Only the hash of the key is known.
+        """
+        return key_of_tenant(self.tenant_id, self._tenant_key)
 
     def as_json(self) -> str:
         """Return the event as JSON. The text is the same in every delivery."""

@@ -15,6 +15,7 @@ from django.core.exceptions import ImproperlyConfigured
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.attempts.faults import blame, blaming
 from ..definitions.gates.breakers import Breaker
+from ..definitions.tenancy.keys import key_in
 from ..producer.decorator import job
 from ..schema.faults import Fault
 from ..states import FOR_CUSTOMER
@@ -128,6 +129,7 @@ def _events_of(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list
             uid=one.uid if HAS_UID in one.meta else "",
             source=target.source,
             tenant_id=one.tenant_id,
+            _tenant_key=key_in(one._meta),
             **{name: one.arguments[name] for name in ("type", "time", "data", "key", "address")},
         )
         for one in jobs

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from hashlib import sha256
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Self, TypeAlias
 from uuid import UUID
 
 from django.db.models import Model
@@ -13,7 +13,39 @@ from ..exceptions import InvalidOption
 from . import parse_integer, plain, short_repr
 
 Tenant: TypeAlias = int | UUID | Model
+TenantKey: TypeAlias = int | UUID | str
 UUID_TEXT: Final = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
+
+#: The entry of a job's meta that holds the result of ``stored_key``.
+TENANT_KEY: Final = "tenant_key"
+
+#: Only one key in ten million has a smaller hash.
+SMALLEST_HASH: Final = 10**12
+
+_UNSTORABLE: Final = r"[\x00\ud800-\udfff]"
+
+
+class HashedTenant(int):
+    """A tenant's id that remembers the key from which it was hashed, until that is stored.
+
+    Don't test it with ``in range(…)``, which compares a subclass of int with every member.
+    """
+
+    key: str | UUID
+
+    @classmethod
+    def of(cls, key: str | UUID) -> Self:
+        """Hash a key."""
+        tenant = cls(tenant_number(key))
+        tenant.key = key
+        return tenant
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # A process of an earlier release may load the pickle, and doesn't have this class.
+        return int, (int(self),)
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
 
 
 def tenant_number(key: str | UUID) -> int:
@@ -33,17 +65,54 @@ def tenant_number(key: str | UUID) -> int:
 
 def plain_tenant(value: Any) -> Any:
     """Return the id of a UUID or a model instance. Other values are left to validation."""
+    return plain(keyed_tenant(value))
+
+
+def keyed_tenant(value: Any) -> Any:
+    """Like ``plain_tenant``, but an id that is a hash keeps its key."""
+    if type(value) is HashedTenant:
+        return value
     if isinstance(value, Model) and value.pk is not None:
         # Until the instance is loaded again, its key is whatever was assigned, such as "7".
         key = value._meta.pk.to_python(value.pk)
-        return tenant_number(plain(key)) if isinstance(key, str) else plain_tenant(key)
-    return tenant_number(value) if isinstance(value, UUID) else plain(value)
+        return HashedTenant.of(plain(key)) if isinstance(key, str) else keyed_tenant(key)
+    return HashedTenant.of(value) if isinstance(value, UUID) else plain(value)
+
+
+def may_be_hash(tenant: object) -> bool:
+    """Return whether an id is as large as the results of ``tenant_number``."""
+    return isinstance(tenant, int) and tenant >= SMALLEST_HASH
+
+
+def stored_key(tenant: int | None) -> str | None:
+    """Return a tenant's key with its type, as in "text:acme". None if there is none to store."""
+    if not isinstance(tenant, HashedTenant):
+        return None
+    if isinstance(tenant.key, UUID):
+        return f"uuid:{tenant.key}"
+    return None if re.search(_UNSTORABLE, tenant.key) else f"text:{tenant.key}"
+
+
+def with_stored_key(tenant_id: int, stored: object) -> int:
+    """Reverse ``stored_key``. Another tenant's key, as after an edit of the row, is ignored."""
+    if not isinstance(stored, str):
+        return tenant_id
+    kind, _, text = stored.partition(":")
+    if not text or tenant_number(text) != tenant_id:
+        return tenant_id
+    is_uuid = kind == "uuid" and re.fullmatch(UUID_TEXT, text)
+    return HashedTenant.of(UUID(text) if is_uuid else text)
+
+
+def with_entered_key(tenant_id: int, text: str) -> int:
+    """Give an id its key, if the text that it was read from is its UUID."""
+    return with_stored_key(tenant_id, f"uuid:{text.strip().lower()}")
 
 
 def tenant_problems(tenant: object) -> list[str]:
-    """Return why the result of ``plain_tenant`` is not an id."""
+    """Return why the result of ``plain_tenant`` or ``keyed_tenant`` is not an id."""
     # Excludes the smallest bigint, as priorities do.
-    if type(tenant) is int and abs(tenant) < 2**63:
+    if type(tenant) is HashedTenant or (type(tenant) is int and abs(tenant) < 2**63):
         return []
     return [
         "tenant must be a whole number of at most 63 bits, a UUID or a saved model instance, not "

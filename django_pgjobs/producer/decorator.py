@@ -108,6 +108,7 @@ def job(
     limits: Limit | Iterable[Limit] = (),
     concurrency: int | None = None,
     at_a_time: int | None = None,
+    tenant_by: str | None = None,
     group_by: str | Iterable[str] = (),
     unique_by: str | Iterable[str] | None = None,
     unique_for: Duration | None = None,
@@ -164,6 +165,8 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         limits: rate limits and concurrency limits that it shares with other jobs.
         concurrency: how many of these jobs may run at once, across all workers. ``at_a_time`` is
             an alias.
+        tenant_by: the name of the argument that holds the job's tenant: an id, a UUID or a string.
+            ``using(tenant=…)`` overrides it.
         group_by: one or more argument names. Jobs with equal values run one at a time, in the
             order in which they were committed.
         unique_by: one or more argument names. While a job with equal values is unfinished, an
@@ -333,6 +336,7 @@ def declare_schedule(
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=_ANY_SIZE,
+        names_tenant="tenant" in options,
     )
     registry.add_schedule(schedule)
     start = options.get("start_at")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, Final
 
@@ -16,7 +16,9 @@ from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
+from ..definitions.tenancy.keys import meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
+from ..parsing.tenants import HashedTenant, stored_key
 from ..schema.job_columns import DECLARED, fields_of
 from ..shards import on_shard
 from ..store.enqueue import (
@@ -35,7 +37,7 @@ from .meta import encode_meta, meta_with_order, repeats_running_job
 from .options import EnqueueOptions, aware
 from .pipeline import report_results, run_pipeline
 from .routing import on_common_shard, split_by_shard
-from .tenants import default_tenant
+from .tenants import choose_tenant
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 _DECLARED: Final = fields_of(DECLARED)
@@ -60,12 +62,12 @@ def new_job(
     setting = "MAX_STORED_PAYLOAD_BYTES" if is_big else "MAX_PAYLOAD_BYTES"
     limit = conf.max_stored_payload_bytes if is_big else conf.max_payload_bytes
     payload = encode_call(definition.receiver, arguments, max_bytes=limit, setting=setting)
-    tenant = default_tenant() if options.tenant is None else options.tenant
+    tenant = choose_tenant(definition, options.tenant, arguments)
     # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(
         definition.name,
         conf.default_queue,
-        tenant,
+        int(tenant),
         0,
         payload,
         definition.payload_version,
@@ -74,10 +76,8 @@ def new_job(
     _override_defaults(job, definition, options)
     job.scheduled_at = aware(options.at) if options.at else None
     job.delay = options.delay
-    if isinstance(options.expires, timedelta):
-        job.expires_in = options.expires
-    elif options.expires is not None:
-        job.expires_at = aware(options.expires)
+    job.expires_in = options.expires if isinstance(options.expires, timedelta) else None
+    job.expires_at = aware(options.expires) if isinstance(options.expires, datetime) else None
     job.idempotency_key = options.idempotency_key
     job.group_key = options.group or definition.group_of(payload)
     job.meta = encode_meta(
@@ -99,6 +99,8 @@ def new_job(
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
+    if type(tenant) is HashedTenant:
+        job.meta = meta_with_key(job.meta, stored_key(tenant))
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offloaded(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()

@@ -47,7 +47,7 @@ from .keys.unique import as_callback, is_throttled
 from .options import EnqueueOptions, EnqueueValues, option_for
 from .pipeline import run_pipeline
 from .routing import on_common_shard
-from .tenants import default_tenant, with_tenant_of
+from .tenants import choose_tenant, with_tenant_of
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -90,7 +90,8 @@ class JobRequest(Generic[P]):
         """
         arguments = self._bind(args, kwargs)
         row = new_job(self.definition, self.options, arguments)
-        return PreparedJob(row, self.options.tenant is not None)
+        names_tenant = self.options.tenant is not None or self.definition.tenant_by is not None
+        return PreparedJob(row, names_tenant)
 
     @sync_only("aenqueue")
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
@@ -114,7 +115,8 @@ class JobRequest(Generic[P]):
     def find(self, /, **key: Any) -> EnqueuedJob | None:
         """Return the job with these ``unique_by`` arguments or this ``idempotency_key``, or None.
 
-        A finished job is found only during its ``unique_for`` period.
+        A finished job is found only during its ``unique_for`` period. If the job has
+        ``tenant_by``, pass that argument too.
 
         Raises:
             InvalidOption: the job has no key.
@@ -202,7 +204,7 @@ def enqueue(
         InvalidPayload: the arguments don't match the handler, or cannot be stored.
     """
     request: JobRequest[...] = JobRequest(registry.get(name), EnqueueOptions().changed(**options))
-    return request.enqueue(**_by_name(name, arguments))
+    return request.enqueue(**arguments_by_name(name, arguments))
 
 
 def enqueue_copy(
@@ -211,7 +213,7 @@ def enqueue_copy(
     """Like ``enqueue``, for a copy of a job's ``stored`` arguments, which may have been edited."""
     definition = registry.get(name)
     checked = EnqueueOptions().changed(**options)
-    bound = definition.bind_again(_by_name(name, arguments), stored)
+    bound = definition.bind_again(arguments_by_name(name, arguments), stored)
     return enqueue_one(new_job(definition, checked, bound))
 
 
@@ -272,7 +274,8 @@ def enqueue_batch(
         return write_batch(name, rows, callbacks)
 
 
-def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
+def arguments_by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the arguments of the job called ``name`` as a dict, or raise InvalidPayload."""
     if arguments is None:
         return {}
     if isinstance(arguments, Mapping) and all(isinstance(key, str) for key in arguments):
@@ -354,9 +357,7 @@ def find_unique(
 ) -> EnqueuedJob | None:
     """Return the job that has the key of these options or arguments. See ``JobRequest.find``."""
     key = options.idempotency_key or _key_of(definition, arguments)
-    tenant = options.tenant
-    if tenant is None:
-        tenant = default_tenant()
+    tenant = int(choose_tenant(definition, options.tenant, arguments))
 
     def find() -> EnqueuedJob | None:
         for name in definition.names:
@@ -380,6 +381,8 @@ def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
             f"find() needs a key: declare {definition.name} with unique_by, or pass "
             "idempotency_key to using()."
         )
+    if definition.tenant_by not in definition.unique_by:
+        arguments = {name: arguments[name] for name in arguments if name != definition.tenant_by}
     if arguments.keys() != set(definition.unique_by):
         raise InvalidPayload(
             f"find() takes the unique_by arguments of {definition.name}, which are "

@@ -28,7 +28,7 @@ from ..parsing import (
     short_repr,
 )
 from ..parsing.suggestions import SYNONYMS, suggest
-from ..parsing.tenants import Tenant, plain_tenant, tenant_problems
+from ..parsing.tenants import Tenant, keyed_tenant, tenant_problems
 from ..store.gates.dependencies import Dependency
 from .handles.enqueued import Batch, EnqueuedJob
 
@@ -98,7 +98,8 @@ class EnqueueOptions:
             timedelta, a number of seconds, or text such as ``"5 min"``.
         at: start no earlier than this time. A naive datetime is in the default time zone.
         tenant: the tenant whose share of the workers it uses: an id (0 for none), a UUID or a
-            model instance. Defaults to the result of ``PGJOBS["CURRENT_TENANT"]``.
+            model instance. Defaults to the argument that the job's ``tenant_by`` names, or else to
+            the result of ``PGJOBS["CURRENT_TENANT"]``.
         idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
         replace: if the job with the same key has not started, it gets these arguments. With
@@ -150,7 +151,7 @@ class EnqueueOptions:
             if value is not None and not isinstance(value, timedelta | datetime):
                 object.__setattr__(self, name, _read_time(name, value))
         if self.tenant is not None and type(self.tenant) is not int:
-            object.__setattr__(self, "tenant", plain_tenant(self.tenant))
+            object.__setattr__(self, "tenant", keyed_tenant(self.tenant))
         if isinstance(self.delay, timedelta):
             # A negative delay was computed from a time that has passed.
             object.__setattr__(self, "delay", max(self.delay, timedelta(0)))
@@ -172,7 +173,9 @@ class EnqueueOptions:
         for name in changes:
             if name not in known:
                 raise InvalidOption(f"using() has no option {name!r}. {suggest(name, known)}")
-        changes = {name: plain(value) for name, value in changes.items()}
+        changes = {
+            name: value if name == "tenant" else plain(value) for name, value in changes.items()
+        }
         if "tags" in changes:
             changes["tags"] = _tuple_of_tags(changes["tags"])
         if isinstance(changes.get("batch"), Batch):
@@ -197,7 +200,7 @@ def current_tenant(path: str | None) -> int:
     if path is None:
         return 0
     found = find_function("CURRENT_TENANT", path)()
-    tenant: int | None = found if type(found) is int else plain_tenant(found)
+    tenant: int | None = found if type(found) is int else keyed_tenant(found)
     for problem in tenant_problems(0 if tenant is None else tenant):
         raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
     return tenant or 0

@@ -1,10 +1,11 @@
-"""Choose the tenant of a job whose enqueue names none."""
+"""Choose the tenant of a new job."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 from ..conf import get_settings
 from ..definitions.arguments.encryption import (
@@ -15,9 +16,33 @@ from ..definitions.arguments.encryption import (
 from ..definitions.arguments.files import files_of, read_files, write_files
 from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.context import running_job
+from ..definitions.definition import JobDefinition
+from ..definitions.tenancy.arguments import tenant_of_arguments
+from ..definitions.tenancy.keys import key_in, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
+from ..parsing.tenants import SMALLEST_HASH, with_stored_key
 from ..store.enqueue import NewJob
 from .options import current_tenant
+
+
+def choose_tenant(
+    definition: JobDefinition, given: int | None, arguments: Mapping[str, Any]
+) -> int:
+    """Return the given tenant, or else that of ``tenant_by``, or else the default one.
+
+    Raises:
+        InvalidPayload: the argument that ``tenant_by`` names is not a tenant.
+    """
+    if given is not None:
+        tenant = given
+    elif definition.tenant_by is not None:
+        tenant = tenant_of_arguments(definition, arguments)
+    else:
+        tenant = default_tenant()
+    if tenant >= SMALLEST_HASH and (parent := running_job()):
+        # The id may be inherited, or passed as using(tenant=context.tenant_id).
+        return with_stored_key(tenant, key_in(parent._meta))
+    return tenant
 
 
 def default_tenant(*, always_inherits: bool = False) -> int:
@@ -43,8 +68,12 @@ def with_tenant_of(members: Sequence[NewJob], callback: NewJob) -> NewJob:
     tenants = {member.tenant_id for member in members}
     if len(tenants) != 1 or (tenant := tenants.pop()) in {0, callback.tenant_id}:
         return callback
+    keys = (key_in(member.meta) for member in members)
+    meta = meta_with_key(callback.meta, next(filter(None, keys), None))
     try:
-        return replace(callback, tenant_id=tenant, payload=_payload_for(tenant, callback))
+        return replace(
+            callback, tenant_id=tenant, meta=meta, payload=_payload_for(tenant, callback)
+        )
     except StorageUnavailable as error:
         raise PayloadNotStored(f"The batch was not enqueued. {error}") from error
 

@@ -32,6 +32,11 @@ def may_read_results(connection: Executor) -> bool:
     return any(fetch_values(connection, "roles/may_read_results", {}))
 
 
+def list_readable_meta(connection: Executor) -> list[str]:
+    """Return the job tables whose meta this role may read."""
+    return fetch_values(connection, "roles/list_readable_meta", {})
+
+
 def read_tenant_setting(connection: Executor) -> str:
     """Return ``app.tenant_id``, or an empty string."""
     return "".join(fetch_values(connection, "roles/read_tenant_setting", {}))

@@ -22,6 +22,15 @@ SELECT has_function_privilege(to_regproc('pgjobs_insert_job_a0d10323'), 'EXECUTE
 SELECT has_column_privilege('jobs_completed', 'result', 'SELECT') AS may_read_results
 
 
+-- roles/list_readable_meta: list the job tables whose meta this role may read.
+--
+-- Returns the `name` of each.
+-- Locks   nothing.
+SELECT tables.name
+FROM unnest(ARRAY['jobs_active', 'jobs_completed']) AS tables (name)
+WHERE has_column_privilege(tables.name, 'meta', 'SELECT')
+
+
 -- roles/read_tenant_setting: read the tenant that row-level security lets this transaction see.
 --
 -- Returns the `tenant` as text, which is empty if none is set.

@@ -186,6 +186,22 @@ def find_timezone(connection: Executor, name: str, tenant_id: int) -> str | None
     return zones[0] if zones else None
 
 
+def may_set_tenant_key(connection: Executor) -> bool:
+    """Return whether the column for a schedule's tenant key has been migrated and granted."""
+    return any(fetch_values(connection, "schedules/may_set_tenant_key", {}))
+
+
+def set_tenant_key(connection: Executor, *, name: str, tenant_id: int, key: str) -> None:
+    """Store the key of a schedule's tenant."""
+    params = {"name": name, "tenant_id": tenant_id, "key": key}
+    execute(connection, "schedules/set_tenant_key", params)
+
+
+def erase_tenant_keys(connection: Executor, keys: list[str], tenants: list[int] | None) -> None:
+    """Remove some stored keys from the schedules of these tenants, or of all."""
+    execute(connection, "schedules/erase_tenant_keys", {"keys": keys, "tenants": tenants})
+
+
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:

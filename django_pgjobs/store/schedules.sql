@@ -132,8 +132,8 @@ recorded AS (
 -- Options that the schedule does not set come from the job's definition.
 enqueued AS (
     INSERT INTO jobs_active (
-        id, job_name, tenant_id, payload, payload_version, queue_name, priority, max_attempts,
-        @FIRED EXCLUDE (queue_name, priority, max_attempts),
+        id, job_name, tenant_id, payload, payload_version, queue_name, priority, max_attempts, meta,
+        @FIRED EXCLUDE (queue_name, priority, max_attempts, meta),
         created_at, @queueing_columns()
     )
     SELECT recorded.job_id,
@@ -144,7 +144,9 @@ enqueued AS (
         coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name),
         coalesce(cron_schedules.priority, given.priority),
         coalesce(cron_schedules.max_attempts, given.max_attempts),
-        given.@FIRED EXCLUDE (queue_name, priority, max_attempts),
+        -- Read through the row, so that a manual run works before the column is migrated.
+        given.meta || jsonb_strip_nulls(jsonb_build_object('tenant_key', to_jsonb(cron_schedules) -> 'tenant_key')),
+        given.@FIRED EXCLUDE (queue_name, priority, max_attempts, meta),
         statement_timestamp(),
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         given.slot_at + given.jitter,
@@ -243,6 +245,46 @@ SELECT cron_schedules.timezone
 FROM cron_schedules
 WHERE cron_schedules.name = %(name)s::text
     AND cron_schedules.tenant_id = %(tenant_id)s::bigint
+
+
+-- schedules/may_set_tenant_key: check whether the column tenant_key exists, and this role may write it.
+--
+-- Returns one boolean, or no row before the column's migration.
+-- Locks   nothing.
+SELECT has_column_privilege(pg_attribute.attrelid, pg_attribute.attnum, 'UPDATE') AS may_set
+FROM pg_attribute
+WHERE pg_attribute.attrelid = 'cron_schedules'::regclass
+    AND pg_attribute.attname = 'tenant_key'
+
+
+-- schedules/set_tenant_key: store the key of a schedule's tenant.
+--
+-- name       text
+-- tenant_id  bigint
+-- key        text    with its type
+--
+-- Returns nothing.
+-- Locks   the schedule until commit, if its key changes.
+-- Index   cron_schedules_name
+UPDATE cron_schedules
+SET tenant_key = %(key)s::text
+WHERE cron_schedules.name = %(name)s::text
+    AND cron_schedules.tenant_id = %(tenant_id)s::bigint
+    AND cron_schedules.tenant_key IS DISTINCT FROM %(key)s::text
+
+
+-- schedules/erase_tenant_keys: remove some tenants' keys from their schedules, which go on firing.
+--
+-- keys     text[]    without their types, in any case
+-- tenants  bigint[]  only the schedules of these; null for all
+--
+-- Returns nothing.
+-- Locks   those schedules, until commit.
+UPDATE cron_schedules
+SET tenant_key = NULL
+FROM unnest(%(keys)s::text[]) AS erased (key)
+WHERE lower(substring(cron_schedules.tenant_key FROM ':(.*)')) = lower(erased.key)
+    AND (%(tenants)s::bigint[] IS NULL OR cron_schedules.tenant_id = ANY (%(tenants)s::bigint[]))
 
 
 -- schedules/prune_slots: delete up to `limit` records of old scheduled times.

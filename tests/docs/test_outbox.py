@@ -10,7 +10,6 @@ from django.db import connection as wrapper
 from django.db import models
 from django.test.utils import isolate_apps
 
-from django_pgjobs import tenant_number
 from django_pgjobs.outbox.webhooks import Webhooks
 from tests.docs.blocks import DOCS, blocks_of
 from tests.outbox.webhooks import configure, receiver, send, start_receiver, wait
@@ -26,7 +25,6 @@ def customer(configure, receiver, monkeypatch):
 
         class Customer(models.Model):
             id = models.UUIDField(primary_key=True)
-            tenant_hash = models.BigIntegerField(unique=True, null=True)
             webhook_url = models.TextField()
             webhook_secret = models.TextField()
 
@@ -48,7 +46,6 @@ def customer(configure, receiver, monkeypatch):
     key = uuid4()
     return Customer.objects.create(
         pk=key,
-        tenant_hash=tenant_number(key),
         webhook_url=receiver.url(200),
         webhook_secret="whsec_" + b64encode(bytes(32)).decode(),
     )

@@ -20,6 +20,9 @@ COLUMNS = """
     WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped
 """
 
+#: Without a field, so that the model also works before the column's migration.
+ONLY_IN_SQL = {"cron_schedules": {"tenant_key": ("text", True)}}
+
 
 def catalogue(table):
     with connection.cursor() as cursor:
@@ -33,6 +36,7 @@ def test_a_model_has_the_columns_of_its_table(model):
         field.column: (field.db_type(connection), field.null)
         for field in model._meta.local_concrete_fields
     }
+    declared |= ONLY_IN_SQL.get(model._meta.db_table, {})
 
     assert declared == catalogue(model._meta.db_table)
 

@@ -29,6 +29,9 @@ NAMES = re.findall(
     """,
 ) + [column.name for column in COLUMNS if column.is_name]
 
+#: No field of its model. An erasure clears it through ``TenantKeys``.
+TENANT_KEY = "cron_schedules.tenant_key"
+
 
 def statement(name):
     return sources()[f"administer/{name}"].text
@@ -41,7 +44,7 @@ def test_every_column_is_listed_or_has_no_personal_data(connection):
         [our_relations()],
     ).fetchall()
 
-    assert {".".join(row) for row in rows if row[1] not in NAMES} - set(NAMES) == {
+    assert {".".join(row) for row in rows if row[1] not in NAMES} - {*NAMES, TENANT_KEY} == {
         f"{place.table}.{column}" for place in PLACES for column in place.columns
     }
 

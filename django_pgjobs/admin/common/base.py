@@ -288,9 +288,15 @@ class ConfigAdmin(GuardedAdmin):
 
         class OwnForm(form):  # type: ignore[misc]
             def clean(self) -> Any:
+                self._check_tenant()
+                values = super().clean()
+                # A schedule's tenant may have followed its arguments.
+                self._check_tenant()
+                return values
+
+            def _check_tenant(self) -> None:
                 if "tenant_id" in self.cleaned_data:
                     _require_own(request, self.cleaned_data["tenant_id"])
-                return super().clean()
 
         return OwnForm
 

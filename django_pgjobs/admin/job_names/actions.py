@@ -21,6 +21,7 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
+from ...parsing.tenants import with_entered_key
 from ...shards import on_shard
 from ..common.base import LinkedAdmin, reason_field
 from ..common.fields import TenantField
@@ -152,10 +153,13 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         if not arguments.is_valid():
             return None
         options = {name: one for name, one in form.cleaned_data.items() if one not in {None, ""}}
+        job = registry.get(request.GET["job"])
+        values = arguments.cleaned_data["arguments"]
         own = tenants_of(request.user) or ()
-        if len(own) == 1:
-            options.setdefault("tenant", *own)
-        job, values = registry.get(request.GET["job"]), arguments.cleaned_data["arguments"]
+        if "tenant" in options:
+            options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
+        elif len(own) == 1 and job.tenant_by is None:
+            (options["tenant"],) = own
         note = describe_input(job, values, options.get("at"))
         past = list(warn_of_start(options.get("at")))
         # A warning after the job has run is too late. Scripts don't post this field.

@@ -27,10 +27,11 @@ from ...definitions.arguments.generated import check_scheduled
 from ...definitions.arguments.inputs import from_person, from_schedule
 from ...definitions.arguments.payloads import decode_payload, decode_stored, encode_payload
 from ...definitions.arguments.typed_text import read_arguments, read_json
-from ...definitions.definition import MAX_NAME_BYTES
+from ...definitions.definition import MAX_NAME_BYTES, JobDefinition
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions
 from ...definitions.schedules.timetables import read_timing
+from ...definitions.tenancy.arguments import tenant_after_edit, tenant_of_arguments
 from ...exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -40,6 +41,7 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 from ...parsing import ParseError, parse_time_zone
+from ...parsing.tenants import with_entered_key
 from ...producer.guards.secrets import warn_of_arguments
 from ..common.fields import ShortDurationField
 
@@ -132,6 +134,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     def clean_job_name(self) -> str:
         return _name(self.cleaned_data["job_name"])
 
+    def clean_tenant_id(self) -> int:
+        return with_entered_key(self.cleaned_data["tenant_id"], str(self["tenant_id"].data))
+
     def clean_cron_expression(self) -> str:
         expression: str = self.cleaned_data["cron_expression"]
         try:
@@ -208,6 +213,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             arguments = from_schedule(
                 definition.receiver, definition.bind_again(arguments, stored)
             )
+            values["tenant_id"] = self._tenant_of(definition, arguments, stored)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
@@ -219,6 +225,22 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             raise ValidationError(str(error)) from None
         self._keep(written, values)
         self.instance.payload_version = definition.payload_version
+
+    def _tenant_of(
+        self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]
+    ) -> int:
+        """Return the tenant that was entered, or else that of the job's ``tenant_by``."""
+        entered: int = self.cleaned_data["tenant_id"]
+        if definition.tenant_by is None or "tenant_id" in self.changed_data:
+            return entered
+        if self.instance.pk:
+            tenant = tenant_after_edit(definition, entered, stored, arguments)
+        else:
+            tenant = entered or tenant_of_arguments(definition, arguments)
+        if tenant != entered:
+            # Only changed fields are saved.
+            self.changed_data.append("tenant_id")
+        return tenant
 
     def _keep(self, payload: dict[str, Any], values: dict[str, Any]) -> None:
         if "payload" in values:

@@ -18,6 +18,7 @@ from django.db.models.functions import Now
 from ...conf import get_settings
 from ...definitions.registry import Registry
 from ...definitions.schedules.declaration import Schedule
+from ...definitions.tenancy.schedule_keys import keep_schedule_key
 from ...exceptions import InvalidSchedule
 from ...models import CronSchedule
 from ...store.connections.hidden_values import bound_on_server
@@ -133,6 +134,7 @@ class _Synchronization:
                 self._changes.taken.append(schedule.name)
             else:
                 self._update(rows[key], columns)
+            self._keep_tenant_key(schedule)
         for key, row in rows.items():
             if key not in here and row.owner == self._owner and row.removed_at is None:
                 if key not in self._declared and self._may_be_declared(row):
@@ -203,6 +205,10 @@ class _Synchronization:
         if self._writes:
             self._rows.filter(pk=row.pk).update(**values)
         (self._changes.restored if is_restored else self._changes.changed).append(row.name)
+
+    def _keep_tenant_key(self, schedule: Schedule) -> None:
+        if self._writes:
+            keep_schedule_key(self._alias, *schedule.key)
 
     def _remove(self, row: CronSchedule) -> None:
         self.undeclared.append(row)

@@ -111,5 +111,20 @@ def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> 
     return home
 
 
+def refuse_second_schedule(name: str, job_name: str) -> None:
+    """Keep a job's new ``tenant_by`` from turning the update of a schedule into a duplicate.
+
+    Raises:
+        OperationError: the job has a schedule with this name and no tenant.
+        ShardUnavailable: a shard that may have the schedule is down.
+    """
+    names = registry.get(job_name).names
+    if any(row.job_name in names for row in find_schedule(name, 0).values()):
+        raise OperationError(
+            f"Schedule {name!r} has no tenant, so the tenant_by of {job_name} would add a second "
+            "one. Delete it first, pass tenant=0 to update it, or pass the tenant to have both."
+        )
+
+
 def _in_use(name: str, tenant: int) -> QuerySet[CronSchedule]:
     return CronSchedule.objects.filter(name=name, tenant_id=tenant, removed_at=None)

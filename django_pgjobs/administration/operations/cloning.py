@@ -12,6 +12,7 @@ from django.utils import translation
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.payloads import decode_stored, is_erased
 from ...definitions.registry import registry
+from ...definitions.tenancy.arguments import tenant_after_edit
 from ...exceptions import (
     EncryptionKeyMissing,
     EnqueueError,
@@ -20,8 +21,9 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models.jobs import ActiveJob, CompletedJob, find_job
+from ...parsing.tenants import TENANT_KEY, with_stored_key
 from ...producer.handles.enqueued import EnqueuedJob
-from ...producer.jobs import enqueue_copy
+from ...producer.jobs import arguments_by_name, enqueue_copy
 from ...schema.job_columns import CLONED, columns_of
 from ...shards import ask_for, on_shard, shard_for
 from ...states import EVENT_JOBS, MAX_AGE
@@ -42,7 +44,7 @@ def clone(
     The copy has the original's queue, priority, tenant, tags, group, meta and language, and can
     start immediately: it has no start time, expiry, batch or dependencies. The idempotency key
     isn't copied, but a job that is declared unique stays unique: if a duplicate holds the key,
-    that job is returned.
+    that job is returned. If you change the argument that ``tenant_by`` names, the tenant follows.
 
     Args:
         arguments: all of the handler's arguments, by name. Defaults to those of the original.
@@ -63,18 +65,22 @@ def clone(
     try:
         given = upcast_arguments(job) if arguments is None else arguments
         stored = given if arguments is None else _converted_arguments(job)
-        shard = shard_for(tenant=job.tenant_id, queue=job.queue_name)
+        tenant = _tenant_of_copy(job, arguments)
+        if not is_own(actor, tenant):
+            raise OperationError(f"You don't have access to tenant {tenant}.")
+        options = options_of_copy(job) | {"tenant": tenant}
+        shard = shard_for(tenant=tenant, queue=job.queue_name)
         with on_shard(shard), transaction.atomic(using=shard):
             # Use the job's language, not the operator's.
             with translation.override((job.meta or {}).get("language")):
-                made = enqueue_copy(job.job_name, given, stored, **options_of_copy(job))
+                made = enqueue_copy(job.job_name, given, stored, **options)
             if made.created:
                 record(
                     actor,
                     "clone job",
                     job.job_name,
                     ids=[made.id],
-                    tenants=[job.tenant_id],
+                    tenants=[tenant],
                     reason=reason,
                     details={"of": job.id},
                 )
@@ -83,12 +89,25 @@ def clone(
     return made
 
 
+def _tenant_of_copy(job: ActiveJob | CompletedJob, arguments: Mapping[str, Any] | None) -> int:
+    tenant = with_stored_key(job.tenant_id, (job.meta or {}).get(TENANT_KEY))
+    definition = registry.get(job.job_name)
+    if arguments is None or definition.tenant_by is None:
+        return tenant
+    before = _readable_arguments(job)
+    after = definition.bind_again(arguments_by_name(job.job_name, arguments), before)
+    return tenant_after_edit(definition, tenant, before, after)
+
+
 def _converted_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the arguments that the job's schema has converted, if they can be read."""
-    if registry.get(job.job_name).schema is not None:
-        # A clone with new arguments is how an unreadable job is replaced.
-        with suppress(Exception):
-            return upcast_arguments(job)
+    return {} if registry.get(job.job_name).schema is None else _readable_arguments(job)
+
+
+def _readable_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    # A clone with new arguments is how an unreadable job is replaced.
+    with suppress(Exception):
+        return upcast_arguments(job)
     return {}
 
 

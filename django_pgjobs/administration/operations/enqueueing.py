@@ -8,10 +8,12 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import translation
 
+from ...definitions.definition import JobDefinition
+from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, OperationError
-from ...parsing.tenants import plain_tenant
+from ...parsing.tenants import keyed_tenant
 from ...producer.handles.enqueued import EnqueuedJob
-from ...producer.jobs import enqueue
+from ...producer.jobs import arguments_by_name, enqueue
 from ...producer.options import EnqueueOptions
 from ...shards import on_shard, shard_for
 from ..access.actors import Actor, require
@@ -28,7 +30,7 @@ def enqueue_job(
     name: JobOrName,
     arguments: Mapping[str, Any],
     *,
-    tenant: int = 0,
+    tenant: int | None = None,
     reason: str = "",
     **options: Any,
 ) -> EnqueuedJob:
@@ -44,7 +46,7 @@ def enqueue_job(
     require(actor, ENQUEUE_JOB)
     check_reason(reason)
     definition = load_job(name)
-    tenant = plain_tenant(tenant)
+    tenant = _declared_tenant(definition, arguments) if tenant is None else keyed_tenant(tenant)
     if not is_own(actor, tenant):
         raise OperationError(f"You don't have access to tenant {tenant}.")
     try:
@@ -67,3 +69,13 @@ def enqueue_job(
     except EnqueueError as error:
         raise OperationError(str(error)) from error
     return made
+
+
+def _declared_tenant(definition: JobDefinition, arguments: Mapping[str, Any]) -> int:
+    if definition.tenant_by is None:
+        return 0
+    try:
+        bound = definition.bind((), arguments_by_name(definition.name, arguments))
+        return tenant_of_arguments(definition, bound)
+    except EnqueueError as error:
+        raise OperationError(str(error)) from error

@@ -146,6 +146,7 @@ def erase(
     tenants = tenants_of(actor)
     search = Search((person, *others), tenants)
     done = Erasure()
+    search.tenant_keys.erase_from_schedules()
     # Cancel before the slow search of the history, so that none of them starts in the meantime.
     _cancel_with_hooks(actor, search.find_unfinished())
     ids, schedules = search.find_all()
@@ -157,6 +158,7 @@ def erase(
             search.tasks.erase_results(find_task_ids(part))
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
+    search.tenant_keys.erase_from_jobs()
     with transaction.atomic(using=connection.alias):
         _delete_schedules(schedules, done)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.

@@ -17,6 +17,7 @@ from ...definitions.definition import is_text
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
+from ...definitions.tenancy.schedule_keys import keep_schedule_key
 from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ...models import CronSchedule
 from ...parsing import plain
@@ -39,6 +40,7 @@ from ..cron.schedule_columns import (
     changed_columns,
     columns_to_update,
     encrypted_columns,
+    refuse_second_schedule,
     route_schedule,
     shard_of_schedule,
 )
@@ -191,8 +193,11 @@ def put_schedule(
         name=name,
         arguments={} if arguments is None else arguments,
         max_payload_bytes=get_settings().max_payload_bytes,
+        names_tenant="tenant" in options,
     )
     _require_own(actor, schedule.options.tenant, CHANGE_SCHEDULE)
+    if schedule.options.tenant != given.tenant:
+        refuse_second_schedule(schedule.name, schedule.job_name)
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     if get_settings().sql_declared_options:
         # Copies would go stale, and a scheduler without the code reads the stored declaration.
@@ -217,6 +222,7 @@ def put_schedule(
             raise OperationError(
                 f"Schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
             )
+        keep_schedule_key(get_settings().database, *schedule.key)
         changed = changed_columns(row, columns)
         if not is_new and changed:
             CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(written, changed))

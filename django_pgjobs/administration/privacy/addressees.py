@@ -10,6 +10,7 @@ from django.conf import settings
 
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...parsing.tenants import TENANT_KEY
 from ...schema.job_data import place_of
 from .erasure_search import read_payload
 from .task_formats import read_message, walk
@@ -33,6 +34,8 @@ def find_addressees(subjects: Collection[Subject]) -> Iterator[str]:
         addresses = _recipients_in(arguments) - own
         if not addresses:
             # Beside a recipient, any other address is more likely a footer's than a person's.
+            if isinstance(meta := getattr(row, "meta", None), dict):
+                meta.pop(TENANT_KEY, None)
             columns = place_of(row._meta.db_table).columns
             values = [getattr(row, name) for name in columns if name != "payload"]
             addresses = _addresses_in(walk([arguments, values])) - own

@@ -28,6 +28,7 @@ from ...exceptions import (
 from ...models import ActiveJob, CompletedJob, CronSchedule, JobCursor
 from ...models.internal import BatchOutcome, JobDependency, OutputPiece
 from ...models.steps import VALUE_COLUMNS, JobStep
+from ...parsing.tenants import TENANT_KEY
 from ...schema.job_data import ATTEMPT, PART, TRACE, Place, place_of, places_of
 from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
@@ -38,6 +39,7 @@ from .sealed_values import read_sealed, read_sealed_copies, read_typed_results
 from .spellings import Spellings, spell_uuids
 from .task_formats import read_message, walk
 from .task_search import PAGE, RESULT, TaskSearch
+from .tenant_keys import TenantKeys
 from .texts import Subject, Texts
 
 if TYPE_CHECKING:
@@ -76,7 +78,9 @@ class Search:
         self.tenants = tenants
         self.tags = {tag for one in persons if one.tag for tag in spell_uuids(one.tag)}
         self.arguments = [(name, Spellings(value)) for name, value in pairs]
-        self.texts = Texts(person.text for person in persons if person.text)
+        texts = [person.text for person in persons if person.text]
+        self.texts = Texts(texts)
+        self.tenant_keys = TenantKeys(texts, tenants)
         self.tasks = TaskSearch(self.arguments, self.texts)
         self.unreadable = self.tasks.unreadable
         self.lost_files: set[str] = set()
@@ -259,6 +263,8 @@ class Search:
             values = {name: getattr(row, name) for name in _columns(rows.model)}
             subject, meta = (kind, row.pk), values.get("meta") or {}
             del values["payload"]
+            if TENANT_KEY in meta:
+                self.tenant_keys.take_from(row.pk, meta)
             self.texts.search(walk([*values.values()]), subject, meta)
             if "celery" in meta:
                 self._jobs_of_results[RESULT, str(meta["celery"])] = subject

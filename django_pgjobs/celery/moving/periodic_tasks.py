@@ -21,6 +21,7 @@ from ...definitions.registry import registry
 from ...definitions.schedules.fields import CronError
 from ...definitions.schedules.intervals import Interval
 from ...definitions.schedules.timetables import read_timetable
+from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...exceptions import EnqueueError, InvalidSchedule, OperationError
 from ...models import CronSchedule
 from ...parsing import short_repr
@@ -185,7 +186,8 @@ def _schedule(
             f"It expires at {row.expires:%Y-%m-%d %H:%M %Z}, but schedules have no end date. "
             "Remove the expiry, and pause the schedule at that time instead."
         )
-    schedules = CronSchedule.objects.filter(name=row.name, tenant_id=0)
+    tenant = tenant_of_arguments(definition, arguments)
+    schedules = CronSchedule.objects.filter(name=row.name, tenant_id=tenant)
     if any(schedules.using(alias).exists() for alias in get_shards()):
         raise OperationError(
             "A schedule with this name already exists. Delete or disable one of the two."

@@ -11,7 +11,9 @@ from ..gates.keys import names_of
 if TYPE_CHECKING:
     from ..definition import JobDefinition
 
-_KEYS: Final = "group_by, unique_by, a limit or the breaker, whose keys are stored unencrypted"
+_KEYS: Final = (
+    "tenant_by, group_by, unique_by, a limit or the breaker, whose keys are stored unencrypted"
+)
 
 
 def encrypt_option(value: Any) -> Any:
@@ -67,4 +69,5 @@ def _name_problems(option: str, names: Iterable[str], signature: inspect.Signatu
 def _names_in_keys(job: JobDefinition) -> set[str]:
     of_limits = [name for limit in job.limits for name in limit.arguments]
     of_breaker = job.breaker.by if job.breaker else ()
-    return {*job.group_by, *(job.unique_by or ()), *of_limits, *of_breaker}
+    of_tenant = [job.tenant_by] if job.tenant_by else []
+    return {*job.group_by, *(job.unique_by or ()), *of_limits, *of_breaker, *of_tenant}

@@ -19,12 +19,14 @@ from typing import TYPE_CHECKING, Any, Final
 from asgiref.sync import sync_to_async
 
 from ...conf import get_settings
+from ...parsing.tenants import TenantKey
 from ...shards import on_shard
 from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_value
 from ..schedules.slots import ScheduledSlot, slot_of
 from ..steps.journal import Journal
 from ..steps.methods import BaseJobContext
+from ..tenancy.keys import key_in, key_of_tenant
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
 from .output import Output, OutputSink
@@ -61,7 +63,7 @@ class JobContext(BaseWriter, BaseJobContext):
         name: The job's registered name.
         queue: The queue that the job was claimed from.
         priority: Jobs with a higher priority are claimed first.
-        tenant_id: The job's tenant, or 0 if it has none.
+        tenant_id: The id of the job's tenant, or 0 if it has none. For a UUID, it is a hash.
         attempt: The attempt number, starting at 1. Snoozed and requeued attempts don't count.
             Each finished step sets it back to 1.
         max_attempts: The job is dead after this many failed attempts.
@@ -164,6 +166,15 @@ class JobContext(BaseWriter, BaseJobContext):
         a name to each, as in ``f"{context.uid}:refund"``. A redrive, a move and a rename keep it.
         """
         return uid_of(self.id, self._created_us, self._meta)
+
+    @property
+    def tenant(self) -> TenantKey | None:
+        """The tenant's id, UUID or primary key, as it was passed. None if there is no tenant.
+
+        Raises:
+            TenantKeyUnknown: Only the hash of the key is known.
+        """
+        return key_of_tenant(self.tenant_id, key_in(self._meta))
 
     @property
     def database(self) -> str:

@@ -10,12 +10,13 @@ from typing import Any, Final, cast
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
-from ...parsing.tenants import plain_tenant, tenant_problems
+from ...parsing.tenants import keyed_tenant, tenant_problems
 from ...policies import CatchUp, Overlap
 from ..arguments.generated import check_scheduled
 from ..arguments.inputs import from_schedule
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
+from ..tenancy.arguments import tenant_of_arguments
 from .fields import CronError
 from .intervals import Interval, read_start
 from .timetables import read_timing
@@ -37,7 +38,8 @@ class ScheduleOptions:
         start_at: the first run of ``every``. A naive datetime is in ``timezone``. Without it, runs
             are counted from January 1, 1970, at 00:00 UTC.
         timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
-        tenant: the tenant of its jobs, as in ``using``, or 0 for none.
+        tenant: the tenant of its jobs, as in ``using``, or 0 for none. Defaults to the argument
+            that the job's ``tenant_by`` names.
         queue: overrides the job's queue.
         priority: overrides the job's priority.
         max_attempts: overrides the job's ``max_attempts``.
@@ -67,8 +69,9 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
+        tenant = keyed_tenant(self.tenant)
         make_plain(self)
-        object.__setattr__(self, "tenant", plain_tenant(self.tenant))
+        object.__setattr__(self, "tenant", tenant)
         for problem in convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problem)
         if isinstance(start := cast(object, self.start_at), str):
@@ -146,10 +149,12 @@ def declared(
     name: str | None,
     arguments: Mapping[str, Any],
     max_payload_bytes: int,
+    names_tenant: bool = False,
 ) -> Schedule:
     """Build a schedule. Its name and unset options default to those of the job.
 
     The row then has everything that the maintenance process needs, even without the job's code.
+    With ``names_tenant``, even tenant 0 overrides the job's ``tenant_by``.
 
     Raises:
         InvalidSchedule: the name is invalid, or the arguments do not match the handler.
@@ -169,10 +174,14 @@ def declared(
         bound = from_schedule(definition.receiver, definition.bind((), dict(arguments)))
         payload = encode_payload(bound, max_bytes=max_payload_bytes)
         check_scheduled(definition.receiver, arguments)
+        tenant = options.tenant
+        if not (tenant or names_tenant):
+            tenant = tenant_of_arguments(definition, bound)
     except InvalidPayload as error:
         raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error
     options = dataclasses.replace(
         options,
+        tenant=tenant,
         queue=options.queue or definition.queue,
         priority=definition.priority if options.priority is None else options.priority,
         max_attempts=options.max_attempts or definition.max_attempts,

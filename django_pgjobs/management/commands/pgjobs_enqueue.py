@@ -19,6 +19,7 @@ from ...definitions.arguments.typed_text import read_argument, read_arguments, r
 from ...definitions.definition import JobDefinition
 from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError, short_repr
+from ...parsing.tenants import HashedTenant, keyed_tenant, with_entered_key
 from ..arguments import add_reason_option, future, integer, tenant
 from ..interaction import shell_user
 from ..names import explain_queue, find_unknown_queues, resolve_job
@@ -46,7 +47,11 @@ class Command(DatabaseCommand):
             help="An argument, read by its annotation, or a JSON object of arguments. Use - to "
             "read them from standard input, which keeps them out of the process list.",
         )
-        parser.add_argument("--tenant", type=tenant, help="Defaults to no tenant.")
+        parser.add_argument(
+            "--tenant",
+            type=_tenant_with_key,
+            help="Defaults to the job's tenant_by, or to no tenant.",
+        )
         parser.add_argument("--queue", help="Defaults to the job's queue.")
         parser.add_argument("--priority", type=integer, help="Higher runs first.")
         parser.add_argument(
@@ -81,6 +86,13 @@ class Command(DatabaseCommand):
             note = describe_input(definition, arguments, options["at"], is_private=is_private)
             # Scripts read the id from standard output.
             self.stderr.write(note, style_func=str)
+
+
+def _tenant_with_key(given: object) -> int:
+    """Like ``tenant``, but keep a UUID or an instance's primary key for the job."""
+    if isinstance(keyed := keyed_tenant(given), HashedTenant):
+        return keyed
+    return with_entered_key(tenant(given), str(given))
 
 
 def _expand(item: Any) -> list[Any]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 import psycopg
@@ -11,11 +11,19 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...store.failures import noting_failure
 from ...store.gates.unblocking import may_unblock
-from ...store.roles import may_call_insert, may_read_results, with_insert_functions
+from ...store.roles import (
+    list_readable_meta,
+    may_call_insert,
+    may_read_results,
+    with_insert_functions,
+)
+
+T = TypeVar("T")
 
 #: The answers for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 _readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+_meta_tables: WeakKeyDictionary[psycopg.Connection[Any], list[str]] = WeakKeyDictionary()
 
 
 def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
@@ -36,6 +44,15 @@ def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
     return _readers[connection]
 
 
+def tables_with_readable_meta(wrapper: BaseDatabaseWrapper) -> list[str]:
+    """Return the job tables whose meta this role may read. Older grants leave out the history."""
+    wrapper.ensure_connection()
+    connection = wrapper.connection
+    if connection not in _meta_tables:
+        _meta_tables[connection] = _ask(wrapper, list_readable_meta)
+    return _meta_tables[connection]
+
+
 def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     """Return whether the functions for single enqueues have been migrated and granted."""
     database = (wrapper.alias, wrapper.settings_dict["NAME"])
@@ -44,7 +61,7 @@ def has_insert_functions(wrapper: BaseDatabaseWrapper) -> bool:
     return database in with_insert_functions
 
 
-def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], bool]) -> bool:
+def _ask(wrapper: BaseDatabaseWrapper, check: Callable[[psycopg.Connection[Any]], T]) -> T:
     wrapper.close_if_health_check_failed()
     wrapper.ensure_connection()
     wrapper.validate_no_broken_transaction()

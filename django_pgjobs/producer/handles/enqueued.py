@@ -21,8 +21,10 @@ from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
 from ...definitions.attempts.results import check_fits, read_result
+from ...definitions.tenancy.keys import key_of_tenant
 from ...exceptions import JobNotFound
 from ...parsing import Duration, ParseError, parse_id, short_repr
+from ...parsing.tenants import TenantKey
 from ...shards import on_shard_of
 from ...states import FINAL, JobStatus
 from ...store.enqueue import NewJob
@@ -107,8 +109,18 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
 
     @property
     def tenant_id(self) -> int:
-        """The job's tenant, or 0 if it has none."""
+        """The id of the job's tenant, or 0 if it has none. For a UUID, it is a hash."""
         return self._read().tenant_id
+
+    @property
+    def tenant(self) -> TenantKey | None:
+        """The tenant's id, UUID or primary key, as it was passed. None if there is no tenant.
+
+        Raises:
+            TenantKeyUnknown: Only the hash of the key is known.
+        """
+        state = self._read()
+        return key_of_tenant(state.tenant_id, state.tenant_key)
 
     @property
     def is_finished(self) -> bool:

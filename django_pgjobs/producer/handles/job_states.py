@@ -11,17 +11,19 @@ from typing import Any, Final
 
 from django.db import connections
 from django.db.models import QuerySet
+from django.db.models.fields.json import KT
 
-from ...adapters.pickles import pickled_from
+from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress, progress_of
 from ...definitions.attempts.results import check_stored, load_result, missing_reason
 from ...definitions.attempts.sealing import UNREADABLE
 from ...exceptions import ResultNotStored
+from ...parsing.tenants import TENANT_KEY
 from ...shards import ask_for_many
 from ...states import JobStatus
 from ...store.failures import noting_failure
-from ..guards.privileges import may_read_details
+from ..guards.privileges import may_read_details, tables_with_readable_meta
 from .polling import read_job
 
 #: The most ids in one statement.
@@ -29,6 +31,7 @@ _BATCH_SIZE: Final = 1000
 
 
 @pickled_from("django_pgjobs.producer.enqueued")
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class JobState:
     """A snapshot of a job. Without ``has_details``, it lacks the progress, result and error."""
@@ -42,6 +45,7 @@ class JobState:
     result: Any = None
     error: str | None = None
     unreadable: Any = None
+    tenant_key: str | None = None
 
 
 def read_state(job_id: int, *, needs_details: bool = False) -> JobState:
@@ -91,14 +95,25 @@ def _tables(*, has_details: bool) -> dict[Any, QuerySet[Any]]:
         ActiveJob: ("progress", "claims", "generation", "created_at"),
         CompletedJob: ("result", "error_message", "error_class"),
     }
-    return {
+    tables = {
         model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
         for model, names in details.items()
     }
+    readable = tables_with_readable_meta(connections[get_settings().database])
+    for model in details:
+        if model._meta.db_table in readable:
+            tables[model] = tables[model].annotate(tenant_key=KT(f"meta__{TENANT_KEY}"))
+    return tables
 
 
 def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
-    state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), get_settings().database)
+    state = JobState(
+        job.job_name,
+        job.tenant_id,
+        JobStatus(job.status),
+        get_settings().database,
+        tenant_key=getattr(job, "tenant_key", None),
+    )
     if not has_details:
         return state
     stored = getattr(job, "result", None)

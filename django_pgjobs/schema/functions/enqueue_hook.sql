@@ -34,12 +34,12 @@ BEGIN
         payload_version => least(ended_version, hook.version)
     );
     -- What the request knew, such as the schema of a tenant, holds for the hook too.
-    IF ended_meta ?| ARRAY['data', 'language'] THEN
+    IF ended_meta ?| ARRAY['data', 'language', 'tenant_key'] THEN
         UPDATE jobs_active AS job
         SET meta = (
             SELECT jsonb_object_agg(given.key, given.value)
             FROM jsonb_each(ended_meta) AS given
-            WHERE given.key IN ('data', 'language')
+            WHERE given.key IN ('data', 'language', 'tenant_key')
         )
         WHERE job.id = hook_id;
     END IF;

@@ -10,6 +10,10 @@ BEGIN
         -- The writer asks for a check now. Null would mean that one has been due since active_since.
         NEW.next_run_at := least(OLD.next_run_at, statement_timestamp());
     END IF;
+    -- The jobs of another tenant must not get this one's key.
+    IF NEW.tenant_id <> OLD.tenant_id THEN
+        NEW.tenant_key := NULL;
+    END IF;
     RETURN NEW;
 END
 $$;

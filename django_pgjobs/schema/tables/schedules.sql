@@ -44,6 +44,8 @@ CREATE TABLE cron_schedules (
     -- Why it can't fire. Normally empty.
     problem          text        NOT NULL DEFAULT '',
     created_at       timestamptz NOT NULL DEFAULT statement_timestamp(),
+    -- The key that tenant_id is the hash of, for the meta of its jobs. The model has no field for it.
+    tenant_key       text,
 
     CONSTRAINT cron_schedules_pkey PRIMARY KEY (id),
     CONSTRAINT cron_schedules_name UNIQUE (name, tenant_id),

@@ -28,7 +28,7 @@ FOR_HANDLERS = {
     *("attempt", "max_attempts", "claims", "arguments", "payload_version", "meta"),
     *("is_cancelled", "is_stopping", "time_left", "progress", "write", "flush", "discard_output"),
     *("cursor", "acursor", "save_cursor", "asave_cursor"),
-    *("slot", "batch", "parents", "aparents"),
+    *("slot", "batch", "parents", "aparents", "tenant"),
     *("step", "sleep", "receive", "wait_for_job", "wait_for_batch"),
     *("astep", "asleep", "areceive", "await_for_job", "await_for_batch"),
 }

@@ -1,4 +1,4 @@
-"""Runs ``sql/0037_plans.up.sql``."""
+"""Runs ``sql/0037_tenant_keys.up.sql``."""
 
 from __future__ import annotations
 
@@ -10,4 +10,4 @@ from ._sql import RunNamedSQL
 class Migration(migrations.Migration):
     dependencies = [("django_pgjobs", "0036_limit_overrides")]
 
-    operations = [RunNamedSQL("0037_plans", state_operations=[])]
+    operations = [RunNamedSQL("0037_tenant_keys", state_operations=[])]

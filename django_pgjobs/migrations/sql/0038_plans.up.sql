@@ -1,4 +1,4 @@
--- 0037_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0038_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
@@ -31,6 +31,23 @@ BEGIN
         LEFT JOIN pgjobs_limit_overrides AS of_key ON of_key.gate = asked_gate;
     END IF;
     RETURN NEXT;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION pgjobs_schedule_edited() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF (NEW.cron_expression, NEW.timezone) <> (OLD.cron_expression, OLD.timezone) OR NEW.enabled AND NOT OLD.enabled THEN
+        NEW.active_since := statement_timestamp();
+        NEW.next_run_at := NULL;
+        NEW.queued_slot_at := NULL;
+        NEW.problem := '';
+    ELSIF NEW.next_run_at IS NULL AND OLD.next_run_at IS NOT NULL THEN
+        NEW.next_run_at := least(OLD.next_run_at, statement_timestamp());
+    END IF;
+    IF NEW.tenant_id <> OLD.tenant_id THEN
+        NEW.tenant_key := NULL;
+    END IF;
+    RETURN NEW;
 END
 $$;
 
@@ -99,4 +116,51 @@ LANGUAGE sql STABLE AS $$
         ORDER BY limit_uses.used_at, limit_uses.total
         LIMIT 1
     ) AS first ON true
+$$;
+
+CREATE OR REPLACE FUNCTION enqueue_hook(
+    ended_id         bigint,
+    ended_status     job_status,
+    ended_name       text,
+    tenant           bigint,
+    ended_arguments  jsonb,
+    ended_version    integer,
+    ended_meta       jsonb
+)
+RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    hook job_hooks;
+    hook_id bigint;
+BEGIN
+    SELECT * INTO hook FROM job_hooks WHERE job_hooks.job_name = ended_name;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    hook_id := pgjobs_enqueue(
+        hook.hook_name,
+        (
+            SELECT coalesce(jsonb_object_agg(given.key, given.value), '{}')
+            FROM jsonb_each(ended_arguments) AS given
+            WHERE hook.arguments IS NULL OR given.key = ANY (hook.arguments)
+        ),
+        queue => hook.queue_name,
+        priority => hook.priority,
+        max_attempts => hook.max_attempts,
+        tenant => tenant,
+        payload_version => least(ended_version, hook.version)
+    );
+    IF ended_meta ?| ARRAY['data', 'language', 'tenant_key'] THEN
+        UPDATE jobs_active AS job
+        SET meta = (
+            SELECT jsonb_object_agg(given.key, given.value)
+            FROM jsonb_each(ended_meta) AS given
+            WHERE given.key IN ('data', 'language', 'tenant_key')
+        )
+        WHERE job.id = hook_id;
+    END IF;
+    INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status)
+    VALUES (hook_id, ended_id, false, 'failure', ended_status);
+    RETURN hook_id;
+END
 $$;

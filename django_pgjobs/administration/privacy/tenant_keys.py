@@ -1,0 +1,59 @@
+"""Erase a tenant's key, which may be personal, such as an email address.
+
+The key doesn't make a job the person's: a name may also be the key of a whole company. So the
+tenant's jobs and schedules lose only the key, and go on running under its hash.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from django.db.models import Func, JSONField, Value
+
+from ...conf import get_connection
+from ...models import ActiveJob, CompletedJob
+from ...parsing.tenants import TENANT_KEY
+from ...store.connections.hidden_values import bound_on_server
+from ...store.schedules import erase_tenant_keys, may_set_tenant_key
+from .task_search import PAGE
+
+
+class TenantKeys:
+    """The jobs whose tenant's whole key is one of the texts of an erasure, ignoring case."""
+
+    def __init__(self, texts: Iterable[str], tenants: frozenset[int] | None) -> None:
+        self._texts = [text.strip() for text in texts]
+        self._lowered = {text.lower() for text in self._texts}
+        self._tenants = None if tenants is None else list(tenants)
+        self._job_ids: set[int] = set()
+
+    def take_from(self, job_id: int, meta: dict[str, Any]) -> None:
+        """Take the key out of a meta that is about to be searched, and note a match."""
+        _, _, key = str(meta.pop(TENANT_KEY, "")).partition(":")
+        if key and key.lower() in self._lowered:
+            self._job_ids.add(job_id)
+
+    def erase_from_schedules(self) -> None:
+        """Call it before the search, so that no job that is fired later has the key."""
+        connection = get_connection()
+        if self._texts and may_set_tenant_key(connection):
+            with bound_on_server(connection):
+                erase_tenant_keys(connection, self._texts, self._tenants)
+
+    def erase_from_jobs(self) -> None:
+        """Call it after the search."""
+        without_key = Func(
+            "meta",
+            Value(TENANT_KEY),
+            template="%(expressions)s::text",
+            arg_joiner=" - ",
+            output_field=JSONField(),
+        )
+        ids = sorted(self._job_ids)
+        for start in range(0, len(ids), PAGE):
+            page = ids[start : start + PAGE]
+            # One at a time, because a worker locks several jobs in its own order.
+            for job_id in ActiveJob.objects.filter(pk__in=page).values_list("pk", flat=True):
+                ActiveJob.objects.filter(pk=job_id).update(meta=without_key)
+            CompletedJob.objects.filter(pk__in=page).update(meta=without_key)

@@ -1,0 +1,108 @@
+"""The ``tenant_by`` option: take a job's tenant from one of its arguments."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, get_args
+from uuid import UUID
+
+from ...exceptions import InvalidPayload
+from ...parsing import short_repr
+from ...parsing.suggestions import suggest
+from ...parsing.tenants import UUID_TEXT, HashedTenant, keyed_tenant, tenant_problems
+from ..arguments.codec import Typed
+from ..arguments.signatures import annotation_of
+
+if TYPE_CHECKING:
+    from ..definition import JobDefinition
+
+_INTEGER: Final = r"0|-?[1-9][0-9]*"
+
+
+def tenant_by_problems(job: JobDefinition) -> list[str]:
+    """Validate the ``tenant_by`` option of a job and of its hook."""
+    name: object = job.tenant_by
+    hook = job.on_failure
+    if hook is not None and hook.tenant_by not in (None, name):
+        return [
+            f"on_failure job {hook.name!r} has tenant_by={hook.tenant_by!r}, so this job needs "
+            "that too: a hook gets the tenant of the job that failed."
+        ]
+    if name is None:
+        return []
+    if not isinstance(name, str) or not name:
+        return [f"tenant_by must be the name of one argument, not {short_repr(name)}."]
+    if job.parameters is not None and name not in job.parameters:
+        advice = f" {suggest(name, job.parameters)}" if job.parameters else ""
+        return [f"tenant_by is {name!r}, which is not a parameter of the handler.{advice}"]
+    if name in job.redact:
+        return [f"redact lists {name!r}, but tenant_by makes it the tenant, which is displayed."]
+    return []
+
+
+def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int:
+    """Return the tenant in the argument that ``tenant_by`` names, or 0 for none.
+
+    Raises:
+        InvalidPayload: the argument is missing, or can't be a tenant.
+    """
+    name = job.tenant_by
+    if name is None or (value := _value_of(job, name, arguments)) is None:
+        return 0
+    tenant = keyed_tenant(value)
+    if isinstance(tenant, str):
+        tenant = _read_text(tenant, annotation_of(job.receiver, name))
+    if not isinstance(tenant, int) or tenant_problems(tenant):
+        raise InvalidPayload(
+            f"The argument {name!r} is the tenant of {job.name}, but this "
+            f"{type(value).__name__} is not a tenant. Pass a whole number of at most 63 bits, a "
+            "UUID, a non-empty string that fits the parameter's annotation, or None.",
+            argument=name,
+        )
+    return tenant
+
+
+def tenant_after_edit(
+    job: JobDefinition, tenant: int, before: Mapping[str, Any], after: Mapping[str, Any]
+) -> int:
+    """Return the tenant of edited arguments, or ``tenant`` if the edit names no other one.
+
+    Raises:
+        InvalidPayload: the edited argument can't be a tenant.
+    """
+    name = job.tenant_by
+    if name is None or before.get(name, ...) == after.get(name, ...):
+        return tenant
+    return tenant_of_arguments(job, after)
+
+
+def _value_of(job: JobDefinition, name: str, arguments: Mapping[str, Any]) -> Any:
+    if name in arguments:
+        value = arguments[name]
+        return value.data if isinstance(value, Typed) else value
+    parameter = job.signature.parameters.get(name)
+    if parameter is None or parameter.default is parameter.empty:
+        raise InvalidPayload(
+            f"{job.name} takes its tenant from the argument {name!r}, which is missing.",
+            argument=name,
+        )
+    return parameter.default
+
+
+def _read_text(text: str, annotation: Any) -> int | None:
+    """Return the tenant that a text stands for, as in a URL. None if it isn't one."""
+    kinds = get_args(annotation) or (annotation,)
+    is_text = str in kinds
+    try:
+        if re.fullmatch(UUID_TEXT, text):
+            return HashedTenant.of(UUID(text))
+        if UUID in kinds and not is_text and int not in kinds:
+            return HashedTenant.of(UUID(text))
+        if re.fullmatch(_INTEGER, text) and (int in kinds or not is_text):
+            return int(text)
+    except ValueError:
+        return None
+    if not text or (int in kinds and not is_text):
+        return None
+    return HashedTenant.of(text)

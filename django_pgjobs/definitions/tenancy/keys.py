@@ -1,0 +1,79 @@
+"""Store a tenant's key with its jobs, and read it back.
+
+A job has the key in its meta, so an enqueue needs no further statement, lock or privilege. Workers
+of any release carry it into the history, and it is moved, erased and deleted with the job.
+"""
+
+from __future__ import annotations
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from time import monotonic
+
+from django.core.exceptions import SynchronousOnlyOperation
+from django.db import connections
+
+from ...conf import get_settings
+from ...exceptions import TenantKeyUnknown
+from ...parsing.tenants import (
+    TENANT_KEY,
+    HashedTenant,
+    TenantKey,
+    may_be_hash,
+    with_stored_key,
+)
+from ..arguments.payloads import encode
+from .model import find_keys, find_name_source, is_model
+
+
+def key_in(meta: str | None) -> str | None:
+    """Return the stored key in a job's JSON meta."""
+    # Cheaper than decoding, and most jobs have no key.
+    if meta is None or TENANT_KEY not in meta:
+        return None
+    stored: str | None = json.loads(meta).get(TENANT_KEY)
+    return stored
+
+
+def meta_with_key(meta: str | None, stored: str | None) -> str | None:
+    """Return a job's JSON meta with this stored key, or without any."""
+    entries = {} if meta is None else json.loads(meta)
+    if stored is None:
+        entries.pop(TENANT_KEY, None)
+    else:
+        entries[TENANT_KEY] = stored
+    return encode(entries) if entries else None
+
+
+def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
+    """Return the key that a job was enqueued with, or None if it has no tenant.
+
+    Raises:
+        TenantKeyUnknown: the id may be a hash, and neither the job nor the model has its key.
+    """
+    tenant = with_stored_key(tenant_id, stored)
+    if isinstance(tenant, HashedTenant):
+        return tenant.key
+    if not may_be_hash(tenant_id):
+        return tenant_id or None
+    try:
+        key = _ask_model(tenant_id)
+    except SynchronousOnlyOperation:
+        with ThreadPoolExecutor(1) as thread:
+            answer = thread.submit(_ask_model, tenant_id)
+            thread.submit(connections.close_all)
+        key = answer.result()
+    if key is None:
+        raise TenantKeyUnknown(
+            f"The key of tenant {tenant_id} is unknown: that id may be the hash of a UUID or a "
+            "string, and no key can be read from the job. If the tenant still exists, set "
+            "PGJOBS['TENANT_NAMES'] to its model. If the id is what you passed, use tenant_id."
+        )
+    return key
+
+
+def _ask_model(tenant_id: int) -> TenantKey | None:
+    path = get_settings().tenant_names
+    if path is None or not is_model(source := find_name_source(path)):
+        return None
+    return find_keys(source, [tenant_id], now=monotonic()).get(tenant_id)

@@ -1,0 +1,28 @@
+"""Store a tenant's key with its schedules.
+
+The column is no field of the model, whose queries would then fail before ``migrate``, as in a
+project's data migration that creates a schedule.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.db import connections
+
+from ...parsing.tenants import stored_key
+from ...store.schedules import may_set_tenant_key, set_tenant_key
+
+
+def keep_schedule_key(alias: str, name: str, tenant: int) -> None:
+    """Store a tenant's key with its schedule, which passes it on to its jobs."""
+    connection = connections[alias]
+    if (stored := stored_key(tenant)) and may_set_tenant_key(connection):
+        set_tenant_key(connection, name=name, tenant_id=int(tenant), key=stored)
+
+
+def keep_key_on_save(*, instance: Any, using: str, **kwargs: Any) -> None:
+    """Store the key that was assigned to a schedule's ``tenant_id``. Receives ``post_save``."""
+    tenant = getattr(instance, "_hashed_tenant", None)
+    if tenant is not None and tenant == instance.tenant_id:
+        keep_schedule_key(using, instance.name, tenant)
