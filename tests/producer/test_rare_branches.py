@@ -70,6 +70,8 @@ def test_a_step_is_checked_in_full_only_after_a_request(declare, target, full_ch
 
 @pytest.mark.parametrize(("has_finished", "status"), [(False, "blocked"), (True, "pending")])
 def test_only_a_finished_parent_is_looked_up_in_the_history(has_finished, status):
+    # The first commit also checks the gates that rolled-back tests have left on this connection.
+    noop.using(after=noop.enqueue()).enqueue()
     parent = noop.enqueue()
     if has_finished:
         run_jobs()
