@@ -7,7 +7,7 @@
                                      └── back within 360 intervals: its next recovery waits 90
 
 An alerted problem escalates 3 intervals after it has grown tenfold, or has lost another job after
-360 quiet intervals.
+360 quiet intervals. So does a backlog that tenants' caps no longer explain.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from django.utils.translation import gettext as _
 
 from ..observability.database.findings import grouped
 from ..observability.errors import escalation_threshold
-from ..observability.status.problems import Kind, Problem
+from ..observability.status.problems import Kind, Problem, Subject
 from .alert import Alert
 
 #: The times of the diagram, in intervals. The first one outlasts a deploy or a switchover.
@@ -353,6 +353,9 @@ class Growth:
         earlier: its size before it returned; None unless that return awaits its alert.
         lost: how many of its jobs were dead, expired or cancelled at the last check.
         total_lost: all that ever were, including those that were redriven or are too old to count.
+        was_capped: whether tenants' caps have explained it since the last alert.
+        has_spread: whether they no longer did at the last check.
+        spread_at: when an alert last reported that.
     """
 
     alerted_at: datetime
@@ -363,6 +366,9 @@ class Growth:
     earlier: int | None = None
     lost: int = 0
     total_lost: int = 0
+    was_capped: bool = False
+    has_spread: bool = False
+    spread_at: datetime | None = None
 
     def measure(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
         """Record the incident's problems at a check. ``quiet`` is the length of a quiet spell."""
@@ -381,12 +387,24 @@ class Growth:
         # Follow a shrinking problem down, but not at once for a backlog, which may rise and fall.
         if self.lost or now - self.alerted_at >= quiet:
             self.threshold = min(self.threshold, escalation_threshold(size))
-        is_worse = size >= self.threshold or self.earlier is not None
+        self._watch_caps(problems, now, quiet)
+        is_worse = size >= self.threshold or self.earlier is not None or self.has_spread
         self.worse_at = (self.worse_at or now) if is_worse else None
         self.size, self.lost, self.active_at = size, lost, active_at
 
+    def _watch_caps(self, problems: Sequence[Problem], now: datetime, quiet: timedelta) -> None:
+        """Keep a backlog that the operator expects from masking an outage of its queue."""
+        is_capped = [problem.subject is Subject.CAPPED_QUEUE for problem in problems]
+        self.was_capped |= any(is_capped)
+        # A tenant with short jobs may seem to be at its cap at one check, and not at the next.
+        may_repeat = self.spread_at is None or now - self.spread_at >= quiet
+        self.has_spread = self.was_capped and may_repeat and not all(is_capped)
+
     def note_alert(self, now: datetime) -> None:
         """Record that the current size has been reported."""
+        if self.has_spread:
+            self.was_capped = False
+            self.spread_at = now
         # The jobs of this morning's outage must not raise the threshold for this evening's.
         earlier = self.earlier or 0
         self.threshold = earlier + escalation_threshold(self.size - earlier)

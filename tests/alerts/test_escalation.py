@@ -12,7 +12,7 @@ from django_pgjobs.alerts.ledger import Ledger
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.models import JobAttempt, JobWorker
 from django_pgjobs.observability.status.causes import capped
-from django_pgjobs.observability.status.problems import Kind, Problem
+from django_pgjobs.observability.status.problems import Kind, Problem, Subject
 from django_pgjobs.operations import pause, pause_job
 from django_pgjobs.schema.gate_names import PAUSE
 from tests import factories
@@ -241,3 +241,17 @@ def test_the_duration_includes_the_time_before_the_problem_was_seen(pager):
 
     _, recovery = pager.sent
     assert recovery.ended_at - recovery.started_at == timedelta(days=2)
+
+
+def test_a_backlog_behind_a_cap_does_not_mask_an_outage(pager):
+    capped = sized(50, Kind.LATE_QUEUE, subject=Subject.CAPPED_QUEUE)
+    outage = sized(51, Kind.LATE_QUEUE, subject=Subject.QUEUE)
+    pager.watch(outage, minutes=5)
+    pager.watch(capped, minutes=5)
+    assert len(pager.sent) == 1
+
+    for _ in range(3):
+        pager.watch(outage, minutes=5)
+        pager.watch(capped, minutes=5)
+
+    assert [alert.text for alert in pager.sent] == ["51", "51"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from ...administration.operations import CANCEL_JOB, REDRIVE_JOB
 from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...observability.durations import duration
+from ...observability.tenant_names import label_of, names_of
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -52,6 +53,8 @@ class BatchLine:
     """A batch, with the values that the templates show."""
 
     row: BatchRow
+    #: The label of its first tenant; empty if it has none.
+    tenant: str = ""
 
     @property
     def name(self) -> str:
@@ -165,7 +168,7 @@ def read_list(request: HttpRequest) -> dict[str, Any]:
     read = _read_finished if are_finished else _read_open
     batches, older = with_timeout(lambda: read(last)) or (None, None)
     return {
-        "batches": batches,
+        "batches": batches and _with_tenants(batches),
         "older": older,
         "are_finished": are_finished,
         **_permissions(request),
@@ -184,11 +187,19 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
         request,
         "pgjobs/batch.html",
         title=str(batch),
-        line=line,
+        line=line and _with_tenants([line])[0],
         steps=steps,
         graph=draw_steps(steps) if steps else None,
         **_permissions(request),
     )
+
+
+def _with_tenants(lines: Sequence[BatchLine]) -> list[BatchLine]:
+    names = names_of(line.row.tenants[0] for line in lines if line.row.tenants)
+    return [
+        replace(line, tenant=label_of(line.row.tenants[0], names)) if line.row.tenants else line
+        for line in lines
+    ]
 
 
 def _permissions(request: HttpRequest) -> dict[str, Any]:

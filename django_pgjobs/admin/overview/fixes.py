@@ -39,6 +39,7 @@ _DYING_FOR: Final = timedelta(minutes=5)
 _GUARDS: Final[Mapping[Subject, str]] = {
     Subject.PAUSED_QUEUE: "activejob",
     Subject.QUEUE: "activejob",
+    Subject.CAPPED_QUEUE: "activejob",
     Subject.UNSERVED_QUEUE: "activejob",
     Subject.DRAINS: "activejob",
     Subject.LIMIT: "activejob",
@@ -49,6 +50,7 @@ _GUARDS: Final[Mapping[Subject, str]] = {
 _PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.PAUSED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
     Subject.QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.CAPPED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
     Subject.JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.REFUSED_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.DEAD_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),

@@ -26,7 +26,7 @@ from ...observability.status.health import (
     read_problems_of_tenants,
     read_symptoms,
 )
-from ...observability.status.problems import Kind, Problem
+from ...observability.status.problems import Kind, Problem, counted
 from ...observability.status.site_problems import problems_of_locks
 from ...producer.options import aware
 from ...states import JobStatus
@@ -213,6 +213,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "charts": sees["queues"] and _read_charts(request, span),
         "request": request,
         "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
+        "retrying": _describe_retries(health) if health else "",
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
@@ -262,6 +263,20 @@ def _summary(figures: QueueFigures) -> str:
         completed,
     )
     return text % {"count": grouped(completed)}
+
+
+def _describe_retries(health: Symptoms) -> str:
+    retrying = [failures for failures in health.backlog.failures if failures.jobs]
+    if not retrying:
+        return ""
+    jobs = sum(failures.jobs for failures in retrying)
+    has_more = any(failures.has_more for failures in retrying)
+    text = ngettext(
+        "%(count)s job has failed and is being retried.",
+        "%(count)s jobs have failed and are being retried.",
+        jobs,
+    )
+    return text % {"count": counted(jobs, has_more=has_more)}
 
 
 def read_next_schedules(user: Actor) -> list[NextSchedule]:

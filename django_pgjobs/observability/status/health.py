@@ -26,6 +26,7 @@ from ...store.maintenance.partitions import PARTITIONED, count_default_rows, mea
 from ...store.monitoring.errors import (
     DeadJobs,
     RefusedJobs,
+    has_unchecked_dead_jobs,
     list_dead_jobs,
     list_muted_errors,
     list_refused_jobs,
@@ -62,7 +63,9 @@ from .job_problems import (
     late_tenant_jobs,
     problems_of_queues,
     problems_of_refused_jobs,
+    unchecked_dead_jobs_problem,
 )
+from .late_queues import Occupancy, read_occupancy
 from .lateness import (
     REFUSED_WITHIN,
     Backlog,
@@ -125,6 +128,8 @@ class Symptoms:
         slow_limits: the limits that are slow on purpose.
         mode: whether the database accepts writes.
         stalls: what is waiting because the server's clock was set back.
+        occupancy: by late queue, what keeps its jobs from starting.
+        has_unchecked_dead: whether customers' dead webhooks may hide jobs from ``dead``.
     """
 
     queues: list[QueueState]
@@ -147,6 +152,8 @@ class Symptoms:
     slow_limits: Collection[str]
     mode: ServerMode
     stalls: list[ClockStall]
+    occupancy: dict[str, Occupancy] = dataclasses.field(default_factory=dict)
+    has_unchecked_dead: bool = False
 
     @cached_property
     def problems(self) -> list[Problem]:
@@ -183,7 +190,7 @@ class Symptoms:
         gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
         breakers = [one for one in self.breakers if BREAKER + one.name not in backlog.excused]
         problems = [
-            *problems_of_queues(self.queues, self.vitals, gated),
+            *problems_of_queues(self.queues, self.vitals, gated, self.occupancy),
             *(
                 dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
                 for one in dead
@@ -202,6 +209,8 @@ class Symptoms:
             *problems_of_database(self.database),
             *problems_of_clock(self.stalls),
         ]
+        if self.has_unchecked_dead:
+            problems.append(unchecked_dead_jobs_problem())
         known = {problem.key for problem in problems}
         traced = Tracer(
             backlog,
@@ -281,8 +290,11 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         defaults, now = measure_defaults(connection), read_now(connection)
         # There can be many per-key breakers, so leave out the closed ones.
         shown = [b for b in read_breakers(connection) if not b.keyed_by or b.state != "closed"]
+        queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
+        dead = _read_dead_jobs(connection)
         return Symptoms(
-            queues=read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
+            queues=queues,
+            occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
             strays={
                 table: defaults[table]
@@ -293,7 +305,8 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             unsynced=list_unsynced_schedules(connection, lost_after=settings.lease_duration),
             breakers=shown,
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
-            dead=_read_dead_jobs(connection),
+            dead=dead,
+            has_unchecked_dead=has_unchecked_dead_jobs(connection, dead, since=now - DEAD_WITHIN),
             refused=_read_refused_jobs(connection),
             silent=list_unresponsive_workers(
                 connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST

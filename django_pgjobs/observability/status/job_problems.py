@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import timedelta
 from typing import Final
 
@@ -15,12 +15,14 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
-from ...store.monitoring.errors import DeadJobs, RefusedJobs
+from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.stuck import Failures
 from ...store.monitoring.workers import Vitals
+from ..database.findings import grouped
 from ..durations import duration
 from ..jobs.redrives import warn_of_work
+from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, key_of
 
@@ -32,13 +34,17 @@ _MIGRATE_WITHIN: Final = timedelta(minutes=1)
 
 
 def problems_of_queues(
-    queues: Sequence[QueueState], vitals: Vitals, gated: Collection[str] = ()
+    queues: Sequence[QueueState],
+    vitals: Vitals,
+    gated: Collection[str] = (),
+    occupancy: Mapping[str, Occupancy] | None = None,
 ) -> Iterator[Problem]:
     """Yield a problem for each queue whose jobs have waited too long.
 
     The queues in ``gated`` have late jobs at a limit or in a group. Each of those is pending for
     a moment once it is unblocked, which doesn't mean that the queue lacks workers.
     """
+    occupancy = occupancy or {}
     waits = [(queue, queue.oldest_pending_age) for queue in queues]
     waiting = [(queue, age) for queue, age in waits if age is not None]
     for queue, age in waiting:
@@ -68,7 +74,7 @@ def problems_of_queues(
             continue
         wait = queue.oldest_ungated_age if queue.queue_name in gated else age
         if wait is not None and wait > queue.target:
-            yield _late_queue(queue, wait)
+            yield _late_queue(queue, wait, occupancy.get(queue.queue_name, Occupancy()))
 
 
 def _of_queue(
@@ -177,21 +183,14 @@ def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
     return text % {"queue": queue, "time": duration(age), "target": duration(target)}
 
 
-def _late_queue(queue: QueueState, age: timedelta) -> Problem:
-    full = _("Worker slots are busy (%(slots)s in total). Start more workers.")
-    if queue.tenants:
-        full += " " + _("If a tenant's concurrency cap keeps slots free, raise it instead.")
-    full += " " + _("If this wait is expected, raise the queue's target.")
-    free = _(
-        "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
-    )
+def _late_queue(queue: QueueState, age: timedelta, occupancy: Occupancy) -> Problem:
     return _of_queue(
         queue,
         age,
         _waiting(queue.queue_name, age, queue.target),
-        full % {"slots": queue.slots} if queue.is_busy else free,
+        *explain_wait(queue, occupancy),
         kind=Kind.LATE_QUEUE,
-        subject=Subject.QUEUE,
+        subject=Subject.CAPPED_QUEUE if occupancy.cap else Subject.QUEUE,
     )
 
 
@@ -255,6 +254,18 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         last_age=jobs.last_age,
         job_name=jobs.job_name,
         advice=advice[0] if jobs.is_redrivable else "",
+    )
+
+
+def unchecked_dead_jobs_problem() -> Problem:
+    """Warn that customers' dead webhooks are so many that they may hide other dead jobs."""
+    text = _("At least %(jobs)s jobs have died in the last day, too many to check them all.")
+    return describe(
+        text % {"jobs": grouped(DEAD_EXAMINED)},
+        _("Most are webhooks to customers. Redrive or purge those, so that they hide no others."),
+        kind=Kind.DEAD_JOBS,
+        key=key_of(Kind.DEAD_JOBS, "unchecked"),
+        subject=Subject.DEAD_JOBS,
     )
 
 

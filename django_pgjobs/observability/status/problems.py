@@ -35,6 +35,7 @@ class Subject(StrEnum):
 
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"
+    CAPPED_QUEUE = "capped queue"
     JOB = "job"
     REFUSED_JOBS = "refused jobs"
     PENDING_JOBS = "pending jobs"

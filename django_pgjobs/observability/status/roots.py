@@ -24,7 +24,7 @@ from .lateness import (
     seems_hung,
     stays_exhausted,
 )
-from .problems import Kind, Problem, key_of
+from .problems import Kind, Problem, Subject, key_of
 
 _DEPENDENTS: Final = "dependents"
 _PUT_OFF: Final = frozenset({JobStatus.FAILED, JobStatus.RETRYABLE})
@@ -140,7 +140,7 @@ class Tracer:
     def _blame_hung_jobs(self, problem: Problem) -> Problem:
         """Give a late queue a cause if hung jobs occupy half of the slots that it could use."""
         queue = self._queues.get(problem.name)
-        if problem.kind != Kind.LATE_QUEUE or queue is None or not queue.is_busy:
+        if problem.subject != Subject.QUEUE or queue is None or not queue.is_busy:
             return problem
         hung = [run for run in self._backlog.runs if run.id in self._suspected]
         own = [run for run in hung if run.queue_name == queue.queue_name]
@@ -242,6 +242,14 @@ class Tracer:
     def _stuck_blocker(self, gate: str) -> Blocker | None:
         """Return a job at a gate that has a problem, or that keeps being put off."""
         blockers = self._backlog.blockers.get(gate, ())
+        if gate.startswith(BATCH):
+            # Members that wait behind running ones are their queue's backlog, not a stall.
+            moving = {job.queue_name for job in blockers if job.status == JobStatus.RUNNING}
+            blockers = [
+                job
+                for job in blockers
+                if job.status != JobStatus.PENDING or job.queue_name not in moving
+            ]
         put_off = (job for job in blockers if job.has_lingered and job.status in _PUT_OFF)
         return next(filter(self._cause_of, blockers), None) or next(put_off, None)
 

@@ -19,6 +19,9 @@ BARS: Final = 48
 #: Muting records how many jobs died with the error in this period, for later comparison.
 PERIOD: Final = timedelta(days=1)
 
+#: How many dead jobs are read to find those that aren't webhooks to customers.
+DEAD_EXAMINED: Final = 100_000
+
 
 @dataclass(frozen=True, slots=True)
 class DeadJobs:
@@ -114,9 +117,25 @@ def list_dead_jobs(
         "since": read_now(connection) - within,
         "tenants": only,
         "most": most,
+        "examined": DEAD_EXAMINED,
         "limit": limit,
     }
     return fetch_rows(connection, "observe/list_dead_jobs", params, DeadJobs)
+
+
+def has_unchecked_dead_jobs(
+    connection: Executor, found: Collection[DeadJobs], *, since: datetime
+) -> bool:
+    """Return whether ``list_dead_jobs`` may have missed jobs, although ``found`` looks whole."""
+    if any(jobs.has_more for jobs in found):
+        return False
+    return count_unexpected_deaths(connection, since=since, most=DEAD_EXAMINED) >= DEAD_EXAMINED
+
+
+def count_unexpected_deaths(connection: Executor, *, since: datetime, most: int) -> int:
+    """Count the jobs that died of an error that isn't declared as expected."""
+    params = {"since": since, "most": most}
+    return int(fetch_value(connection, "observe/count_unexpected_deaths", params))
 
 
 def count_dead_webhooks(connection: Executor, *, within: timedelta, most: int) -> int:

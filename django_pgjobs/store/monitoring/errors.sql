@@ -1,12 +1,14 @@
 -- observe/list_dead_jobs: group recently dead jobs by unexpected error, the largest group first.
 --
--- since    timestamptz  only jobs that died after this time
--- tenants  bigint[]     only these tenants; null for all
--- most     int          count only this many dead jobs
--- limit    int          maximum number of groups
+-- since     timestamptz  only jobs that died after this time
+-- tenants   bigint[]     only these tenants; null for all
+-- most      int          count only this many dead jobs
+-- examined  int          read only this many older jobs that died of age, and as many others
+-- limit     int          maximum number of groups
 --
--- Expected errors can fill the latest dead jobs. The others are then found by two ranges of fingerprints,
--- which an index can serve, unlike an inequality.
+-- Expected errors and customers' webhooks can fill the latest dead jobs. The others are then found by ranges of
+-- fingerprints, which an index can serve, unlike an inequality. Most such webhooks die of age, so that fingerprint
+-- has a bound of its own. count_unexpected_deaths tells whether a bound may have been reached.
 --
 -- Events that died of age share a fingerprint, so the class of their last error tells them apart. Those without one
 -- only waited, as behind a breaker. They count for the earliest error, so that one outage is one group.
@@ -19,22 +21,37 @@ WITH recent AS NOT MATERIALIZED (
     WHERE jobs_completed.status = 'dead'
         AND jobs_completed.completed_at > %(since)s::timestamptz
         AND @is_of_tenants(jobs_completed)
-        AND NOT @is_customers_matter(jobs_completed)
 ),
 unread AS MATERIALIZED (
     SELECT recent.id FROM recent ORDER BY recent.id DESC LIMIT 1 OFFSET %(most)s::integer
 ),
-found AS (
+older AS NOT MATERIALIZED (
+    SELECT @death_columns(recent)
+    FROM recent
+    WHERE EXISTS (SELECT FROM unread)
+        -- The sum keeps the planner from walking the ids again.
+        AND recent.id + 0 <= (SELECT unread.id FROM unread)
+),
+examined AS (
     SELECT @death_columns(latest)
     FROM (SELECT @death_columns(recent) FROM recent ORDER BY recent.id DESC LIMIT %(most)s::integer) AS latest
     WHERE latest.fingerprint IS DISTINCT FROM @expected()
     UNION ALL
-    SELECT @death_columns(recent)
-    FROM recent
-    WHERE EXISTS (SELECT FROM unread)
-        AND (recent.fingerprint < @expected() OR recent.fingerprint > @expected())
-        -- The sum keeps the planner from walking the ids again.
-        AND recent.id + 0 <= (SELECT unread.id FROM unread)
+    (
+        SELECT @death_columns(older)
+        FROM older
+        WHERE older.fingerprint < @expected()
+            OR (older.fingerprint > @expected() AND older.fingerprint < @expired())
+            OR older.fingerprint > @expired()
+        LIMIT %(examined)s::integer
+    )
+    UNION ALL
+    (SELECT @death_columns(older) FROM older WHERE older.fingerprint = @expired() LIMIT %(examined)s::integer)
+),
+found AS (
+    SELECT @death_columns(examined)
+    FROM examined
+    WHERE NOT @is_customers_matter(examined)
     LIMIT %(most)s::integer
 ),
 dead AS (
@@ -67,6 +84,22 @@ GROUP BY dead.fingerprint,
 ORDER BY count(*) DESC,
     dead.job_name
 LIMIT %(limit)s::integer
+
+
+-- observe/count_unexpected_deaths: count the dead jobs that list_dead_jobs would have to examine.
+--
+-- since  timestamptz  only jobs that died after this time
+-- most   int          count only this many
+--
+-- Returns one row with the `count`.
+-- Index   jobs_completed_unsuccessful, in every partition (or jobs_completed_fingerprint)
+SELECT dead.count
+FROM @count_up_to(
+    %(most)s::integer,
+    jobs_completed,
+    jobs_completed.status = 'dead' AND jobs_completed.completed_at > %(since)s::timestamptz
+        AND (jobs_completed.fingerprint < @expected() OR jobs_completed.fingerprint > @expected())
+) AS dead
 
 
 -- observe/count_dead_webhooks: count the customers' webhooks that list_dead_jobs leaves out.

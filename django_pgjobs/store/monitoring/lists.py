@@ -183,6 +183,7 @@ class BatchRow:
 
     Attributes:
         job_names: the names of its first members.
+        tenants: their tenants, without 0.
         last_at: when a member last finished; None if none has.
         paused: a paused queue that delays the batch, or None.
         then_ids: the jobs that depend on it. The other ``then_*`` lists are in the same order.
@@ -204,6 +205,7 @@ class BatchRow:
     then_statuses: Sequence[str]
     then_names: Sequence[str]
     then_wants: Sequence[str]
+    tenants: Sequence[int] = ()
 
 
 @dataclass(frozen=True, slots=True)

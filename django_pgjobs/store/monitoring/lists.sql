@@ -311,27 +311,8 @@ SELECT batch.id,
     finished.dead,
     finished.cancelled + batch.purged AS cancelled,
     finished.unneeded,
-    ARRAY(
-        SELECT DISTINCT member.job_name
-        FROM (
-            (
-                SELECT jobs_active.job_name
-                FROM jobs_active
-                WHERE jobs_active.batch_id = batch.id
-                ORDER BY jobs_active.batch_id, jobs_active.id
-                LIMIT 20
-            )
-            UNION ALL
-            (
-                SELECT jobs_completed.job_name
-                FROM jobs_completed
-                WHERE jobs_completed.batch_id = batch.id
-                    AND jobs_completed.completed_at > %(since)s::timestamptz
-                LIMIT 20
-            )
-        ) AS member
-        ORDER BY member.job_name
-    ) AS job_names,
+    sampled.job_names,
+    sampled.tenants,
     finished.last_at,
     (
         SELECT queue_config.queue_name
@@ -352,6 +333,27 @@ SELECT batch.id,
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
 JOIN job_batches AS batch ON batch.id = wanted.id
 CROSS JOIN LATERAL @count_up_to(%(counted)s::integer, jobs_active, jobs_active.batch_id = batch.id) AS unfinished
+CROSS JOIN LATERAL (
+    SELECT coalesce(array_agg(DISTINCT member.job_name ORDER BY member.job_name), '{}') AS job_names,
+        @tenants_of(member) AS tenants
+    FROM (
+        (
+            SELECT jobs_active.job_name, jobs_active.tenant_id
+            FROM jobs_active
+            WHERE jobs_active.batch_id = batch.id
+            ORDER BY jobs_active.batch_id, jobs_active.id
+            LIMIT 20
+        )
+        UNION ALL
+        (
+            SELECT jobs_completed.job_name, jobs_completed.tenant_id
+            FROM jobs_completed
+            WHERE jobs_completed.batch_id = batch.id
+                AND jobs_completed.completed_at > %(since)s::timestamptz
+            LIMIT 20
+        )
+    ) AS member
+) AS sampled
 CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE member.status = 'completed')::integer AS completed,
         count(*) FILTER (WHERE member.status = 'dead')::integer AS dead,

@@ -62,6 +62,8 @@ class QueueWait:
     age: timedelta
     tenants: list[int]
     ungated_age: timedelta | None = None
+    #: The tenant of the oldest job.
+    first_tenant: int = 0
 
 
 @dataclass(frozen=True, slots=True)

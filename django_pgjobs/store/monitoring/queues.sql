@@ -140,8 +140,8 @@ ORDER BY names.queue_name
 -- only by the wait time that its lower priority is worth.
 --
 -- Returns `queue_name`, `age` (how long the oldest job has been due), `ungated_age` (the same among the jobs that
--- have not waited for a limit or a group) and `tenants` (their ids, without 0) for each queue that has
--- pending jobs.
+-- have not waited for a limit or a group), `tenants` (their ids, without 0) and `first_tenant` (that of the oldest
+-- job) for each queue that has pending jobs.
 -- Index   jobs_active_claim
 
 -- In a kept epoch each tenant has a floor, below which
@@ -208,6 +208,7 @@ found AS (
 SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,
     @tenants_of(found) AS tenants,
+    (array_agg(found.tenant_id ORDER BY found.scheduled_at))[1] AS first_tenant,
     clock_timestamp() - min(found.ungated_at) AS ungated_age
 FROM found
 GROUP BY found.queue_name

@@ -11,6 +11,7 @@ from django.urls import reverse
 from django_pgjobs.admin.gates.batch_pages import BatchLine
 from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
+from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.store.monitoring.lists import list_batches
 from tests import factories
 from tests.admin.conftest import VIEW_ALL
@@ -114,3 +115,16 @@ def test_a_stalled_batch_has_no_time_left(site):
 
     assert BatchLine(row).time_left is None
     assert BatchLine(replace(row, last_at=ago(timedelta(0)))).time_left > timedelta(minutes=1)
+
+
+@pytest.mark.parametrize("jobs", [0, 2])
+def test_retries_are_shown_before_they_are_a_problem(admin_client, site, jobs):
+    today = factories.server_now().date()
+    create_partition(site, table="job_attempts", day=today, lock_timeout=timedelta(seconds=5))
+    for _ in range(jobs):
+        failing(attempts=1, since=timedelta(seconds=5))
+
+    response = overview_of(admin_client)
+
+    assert response.context["problems"] == []
+    assert (f"{jobs} jobs have failed" in response.content.decode()) == bool(jobs)

@@ -190,13 +190,20 @@ def a_backlog_in_another_queue(site, request):
 
 
 @case(Kind.LATE_QUEUE, "Workers have free slots. Check for a tenant", nearest="a_backlog")
+def a_worker_that_claims_nothing(site, request):
+    factories.TenantConfigFactory(tenant_id=7, max_concurrent_jobs=2)
+    occupy(0, at_heartbeat=0)
+    late(tenant_id=7)
+
+
+@case(Kind.LATE_QUEUE, "at its concurrency cap of 2", nearest="a_worker_that_claims_nothing")
 def a_tenant_at_its_cap(site, request):
     factories.TenantConfigFactory(tenant_id=7, max_concurrent_jobs=2)
     occupy(2, at_heartbeat=2, tenant_id=7)
     late(tenant_id=7)
 
 
-@case(Kind.LATE_QUEUE, "cap keeps slots free, raise it", nearest="a_hung_job")
+@case(Kind.LATE_QUEUE, "at its concurrency cap of 8", nearest="a_backlog")
 def a_tenant_at_a_high_cap(site, request):
     factories.TenantConfigFactory(tenant_id=7, max_concurrent_jobs=8)
     occupy(8, at_heartbeat=8, tenant_id=7)

@@ -1,0 +1,147 @@
+"""Why a queue that has workers is late: who fills their slots, or which cap keeps them free."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from django.utils.translation import gettext as _
+
+from ...store.execute import Executor
+from ...store.monitoring.jobs import TenantCap, list_caps
+from ...store.monitoring.occupancy import SlotHolder, list_slot_holders
+from ...store.monitoring.queues import QueueState, QueueWait, read_waits
+from ..tenant_names import label_of, names_of
+from .lateness import ROWS_AT_MOST
+from .problems import COUNT_AT_MOST
+
+#: One check examines this many late queues. The others get general advice.
+_QUEUES_AT_MOST: Final = 10
+
+
+@dataclass(frozen=True, slots=True)
+class Occupancy:
+    """What keeps the pending jobs of a late queue from starting.
+
+    Attributes:
+        holders: the jobs in its workers' slots, the largest group first.
+        cap: the cap of the tenant that has waited longest, if only tenants at their caps are late.
+    """
+
+    holders: Sequence[SlotHolder] = ()
+    cap: TenantCap | None = None
+
+
+def read_occupancy(
+    connection: Executor, queues: Sequence[QueueState], unresponsive_after: timedelta
+) -> dict[str, Occupancy]:
+    """Examine the late queues, and return the results by name. Other queues cost no statement."""
+    served = [queue for queue in queues if queue.workers and not queue.is_paused]
+    late = [queue for queue in served if (queue.oldest_pending_age or timedelta(0)) > queue.target]
+    return {
+        queue.queue_name: Occupancy(
+            _read_holders(connection, queue, unresponsive_after), _find_cap(connection, queue)
+        )
+        for queue in late[:_QUEUES_AT_MOST]
+    }
+
+
+def _read_holders(
+    connection: Executor, queue: QueueState, unresponsive_after: timedelta
+) -> list[SlotHolder]:
+    holders = list_slot_holders(
+        connection, queue.queue_name, unresponsive_after=unresponsive_after, limit=COUNT_AT_MOST
+    )
+    own = [holder for holder in holders if holder.queue_name == queue.queue_name]
+    # With more jobs than slots, those of other queues may be in pools that this one doesn't use.
+    has_other_pools = sum(holder.jobs for holder in holders) > queue.slots
+    return own if own and has_other_pools else holders
+
+
+def _find_cap(connection: Executor, queue: QueueState) -> TenantCap | None:
+    waiting = {0, *queue.tenants}
+    caps = list_caps(connection, sorted(waiting)[:ROWS_AT_MOST])
+    reached = {cap.tenant_id: cap for cap in caps if _is_reached(cap, queue)}
+    if not reached or _find_late(connection, queue, waiting - reached.keys()):
+        return None
+    wait = _find_late(connection, queue, set(reached))
+    return reached[wait.first_tenant] if wait else None
+
+
+def _is_reached(cap: TenantCap, queue: QueueState) -> bool:
+    """Return whether a higher cap would let more of its tenant's jobs start."""
+    if cap.cap >= queue.slots:
+        return False
+    # As in QueueState.is_busy, some slots are between two jobs at any instant.
+    return cap.running >= cap.cap or (not queue.is_busy and 2 * cap.running >= cap.cap)
+
+
+def _find_late(connection: Executor, queue: QueueState, tenants: set[int]) -> QueueWait | None:
+    waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue.queue_name, tenants=tenants)
+    return next((wait for wait in waits if wait.age > queue.target), None)
+
+
+def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str]:
+    """Yield the sentences that say why a queue is late, and what to do."""
+    if occupancy.cap:
+        yield from _explain_cap(occupancy.cap)
+    elif queue.is_busy:
+        yield from _explain_holders(queue, occupancy.holders)
+        text = _("Worker slots are busy (%(slots)s in total). Start more workers.")
+        yield text % {"slots": queue.slots}
+        yield _("If this wait is expected, raise the queue's target.")
+    else:
+        yield _(
+            "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
+        )
+
+
+def _explain_cap(cap: TenantCap) -> Iterator[str]:
+    values = {"tenant": _label(cap.tenant_id), "most": cap.cap}
+    if cap.is_held:
+        yield _("Tenant %(tenant)s is on hold for a move between shards.") % values
+        return
+    text = _(
+        "Tenant %(tenant)s is at its concurrency cap of %(most)d. Only tenants at their caps are "
+        "late. To run more of their jobs at once, raise the cap in the admin, under Tenants."
+    )
+    yield text % values
+    yield _("If this wait is expected, raise the queue's target.")
+
+
+def _explain_holders(queue: QueueState, holders: Sequence[SlotHolder]) -> Iterator[str]:
+    """Name the tenant, or else the job, that has most of the running jobs."""
+    by_tenant: Counter[int] = Counter()
+    by_name: Counter[str] = Counter()
+    for holder in holders:
+        by_tenant[holder.tenant_id] += holder.jobs
+        by_name[holder.job_name] += holder.jobs
+    total = by_name.total()
+    if tenant := next((key for key, jobs in by_tenant.items() if 2 * jobs > total), 0):
+        half = max(1, queue.slots // 2)
+        values = {
+            "tenant": _label(tenant),
+            "jobs": by_tenant[tenant],
+            "total": total,
+            "name": next(holder.job_name for holder in holders if holder.tenant_id == tenant),
+            "most": half,
+        }
+        text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
+        yield text % values
+        remedy = _(
+            "To keep slots free for others, set its “Max concurrent jobs” to %(most)d in the "
+            "admin, under Tenants. To limit only that job, declare it with "
+            "limits=Limit(NAME, concurrency=%(most)d, per_tenant=True)."
+        )
+        if by_tenant[tenant] > half:
+            yield remedy % values
+    elif name := next((key for key, jobs in by_name.items() if 2 * jobs > total), ""):
+        text = _("%(name)s accounts for %(jobs)d of %(total)d running jobs.")
+        yield text % {"name": name, "jobs": by_name[name], "total": total}
+
+
+def _label(tenant: int) -> str:
+    return label_of(tenant, names_of([tenant], timeout="1s"))

@@ -1,0 +1,23 @@
+-- observe/list_slot_holders: count the jobs that a queue's workers are running, by tenant and job name.
+--
+-- queue               text
+-- unresponsive_after  interval  ignore workers that have sent no heartbeat for this long
+-- limit               int       maximum number of groups
+--
+-- Returns one row per group, the largest first; see SlotHolder for the columns.
+-- Index   jobs_active_running
+SELECT job.tenant_id,
+    job.job_name,
+    job.queue_name,
+    count(*)::integer AS jobs
+FROM jobs_active AS job
+WHERE @is_running(job)
+    AND job.locked_by = ANY (ARRAY(
+        SELECT job_workers.worker_id
+        FROM job_workers
+        WHERE %(queue)s::text = ANY (job_workers.queues)
+            AND job_workers.heartbeat_at > clock_timestamp() - %(unresponsive_after)s::interval
+    ))
+GROUP BY job.tenant_id, job.job_name, job.queue_name
+ORDER BY count(*) DESC, job.tenant_id, job.job_name
+LIMIT %(limit)s::integer

@@ -1,0 +1,141 @@
+"""A late queue's problem names who holds the slots, or the cap that keeps them free."""
+
+from __future__ import annotations
+
+import pytest
+from django.urls import reverse
+
+from django_pgjobs.models import JobWorker
+from tests import factories
+from tests.observability.backlogs import (
+    SECOND,
+    ago,
+    old_batch,
+    problems_of,
+    running_for,
+    site,
+    tree_of,
+)
+
+__all__ = ["site"]
+
+NOISY = 7
+QUIET = 8
+
+
+def names(ids):
+    return {NOISY: "Tea Shop", QUIET: "Vinyl"}
+
+
+@pytest.fixture(autouse=True)
+def _four_slots(site, settings):
+    settings.PGJOBS = {**settings.PGJOBS, "TENANT_NAMES": f"{__name__}.names"}
+    JobWorker.objects.update(concurrency=4)
+
+
+def run(count, tenant=NOISY, name="crm.import_part", **fields):
+    for _ in range(count):
+        running_for(SECOND, tenant_id=tenant, job_name=name, **fields)
+
+
+def late(tenant, **fields):
+    factories.pending_job(tenant_id=tenant, scheduled_at=ago(), **fields)
+
+
+def cap(most):
+    factories.TenantConfigFactory(tenant_id=NOISY, max_concurrent_jobs=most)
+
+
+def detail(site):
+    (problem,) = [problem for problem in problems_of(site) if problem.key == "queue:default"]
+    assert (problem.kind, problem.is_error) == ("late_queue", True)
+    return problem.detail
+
+
+@pytest.mark.parametrize("queue", ["default", "bulk"])
+def test_the_tenant_and_job_that_hold_the_slots_are_named(site, queue):
+    run(3, queue_name=queue)
+    run(1, QUIET, "crm.mail")
+    run(4, QUIET, queue_name="video", worker="of another queue")
+    JobWorker.objects.update(running=4)
+    late(QUIET)
+
+    text = detail(site)
+
+    assert "Tea Shop (7) has 3 of 4 running jobs, mostly crm.import_part" in text
+    assert "concurrency=2, per_tenant=True" in text
+
+
+@pytest.mark.parametrize("tenants", [(0, 0), (NOISY, QUIET)])
+def test_without_a_noisy_tenant_only_the_job_is_named(site, tenants):
+    for tenant in tenants:
+        run(2, tenant)
+    late(0)
+
+    text = detail(site)
+
+    assert "crm.import_part" in text
+    assert "tenant" not in text.lower()
+
+
+@pytest.mark.parametrize("most", [0, 2])
+def test_a_cap_explains_its_backlog(site, most):
+    cap(most)
+    run(most)
+    late(NOISY)
+    factories.pending_job(tenant_id=QUIET)
+
+    assert f"Tea Shop (7) is at its concurrency cap of {most}" in detail(site)
+
+
+@pytest.mark.parametrize("other", [0, QUIET])
+def test_a_cap_does_not_explain_the_late_jobs_of_others(site, other):
+    cap(1)
+    run(1)
+    late(NOISY)
+    late(other)
+
+    assert "hung worker" in detail(site)
+
+
+def test_a_cap_that_leaves_no_slot_free_explains_nothing(site):
+    cap(4)
+    run(4)
+    late(NOISY)
+
+    assert "Start more workers" in detail(site)
+
+
+def test_a_hung_job_that_fills_a_cap_is_reported(site):
+    cap(1)
+    running_for(tenant_id=NOISY)
+    late(NOISY)
+
+    assert tree_of(site) == [("late_queue", []), ("long_running", [])]
+
+
+def test_the_hold_of_a_move_is_no_cap_to_raise(site):
+    cap(0)
+    site.execute("INSERT INTO tenant_holds (tenant_id, had_config) VALUES (%s, false)", [NOISY])
+    late(NOISY)
+
+    assert "on hold" in detail(site)
+
+
+@pytest.mark.parametrize(("running", "symptoms"), [(2, []), (0, ["stalled_batch"])])
+def test_a_batch_with_running_jobs_is_not_stalled(site, running, symptoms):
+    batch = old_batch()
+    cap(2)
+    run(running, batch_id=batch.pk)
+    late(NOISY, batch_id=batch.pk)
+
+    assert tree_of(site) == [("late_queue", symptoms)]
+
+
+def test_batch_pages_name_the_tenant(admin_client):
+    batch = old_batch()
+    run(1, batch_id=batch.pk)
+
+    for page, args in (("changelist", []), ("change", [batch.pk])):
+        response = admin_client.get(reverse(f"admin:django_pgjobs_jobbatch_{page}", args=args))
+        assert b"Tea Shop (7)" in response.content

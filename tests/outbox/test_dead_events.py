@@ -1,0 +1,36 @@
+"""The site's own dead events among those of customers: finding them, and redriving only them."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.states import EVENT_JOBS, EXPIRED, FOR_CUSTOMER
+from tests import factories
+from tests.observability.backlogs import problems_of, site
+
+__all__ = ["site"]
+
+CUSTOMERS = {"data": {FOR_CUSTOMER: True}}
+
+
+def died_of_age(error_class="a.Down", meta=None):
+    event = factories.dead_job(
+        job_name=EVENT_JOBS[0], fingerprint=EXPIRED, error_class=error_class, meta=meta
+    )
+    return event.pk
+
+
+@pytest.mark.parametrize("customers", [5, 20])
+def test_customers_dead_events_hide_nothing_silently(site, monkeypatch, customers):
+    monkeypatch.setattr("django_pgjobs.observability.status.health.COUNT_AT_MOST", 3)
+    monkeypatch.setattr("django_pgjobs.store.monitoring.errors.DEAD_EXAMINED", 15)
+    for position in range(2 * customers):
+        if position == customers:
+            factories.dead_job(job_name="pay", fingerprint="f")
+            died_of_age()
+        died_of_age(meta=CUSTOMERS)
+
+    keys = {problem.key for problem in problems_of(site)}
+
+    own_events = f"error:{EVENT_JOBS[0]}:expired" if customers == 5 else "dead_jobs:unchecked"
+    assert keys == {"error:pay:f", own_events}
