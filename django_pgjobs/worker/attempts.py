@@ -341,6 +341,10 @@ class AttemptsInFlight:
         with self._changed:
             return list(self._attempts.values())
 
+    def reserve_of(self, pool: str) -> int:
+        """Return the ``Load.reserve`` of a pool."""
+        return self._loads[pool].reserve
+
     def tokens(self) -> list[FenceToken]:
         """Return the fencing tokens of the attempts that are in flight or were given up."""
         with self._changed:

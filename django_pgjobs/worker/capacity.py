@@ -189,8 +189,15 @@ class Load:
         if not self.may_prefetch:
             return self.free
         wanted = self._target(self.run_time.seconds)
-        refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))
-        return wanted - self.in_flight if self.in_flight < refill_below else 0
+        return wanted - self.in_flight if self.in_flight < self._refill_below(wanted) else 0
+
+    @property
+    def reserve(self) -> int:
+        """How many jobs can end unrecorded, without delaying a claim or leaving a slot empty."""
+        wanted = self._target(self.run_time.seconds)
+        refill_below = self._refill_below(wanted)
+        is_claim_due = self.in_flight < refill_below
+        return max(0, self.in_flight - (self.size if is_claim_due else refill_below))
 
     @property
     def has_prefetched(self) -> bool:
@@ -200,6 +207,9 @@ class Load:
     def _target(self, seconds: float | None) -> int:
         most = self.size + (_PREFETCH_BYTES // self.payload_bytes if self.prefetches else 0)
         return min(prefetch_target(self.size, seconds), most)
+
+    def _refill_below(self, wanted: int) -> int:
+        return max(1, wanted - max(0, (wanted - self.size) // 2))
 
     def _recount(self) -> None:
         self.in_flight = self.names.total()

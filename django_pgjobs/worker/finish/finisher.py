@@ -45,6 +45,7 @@ from ..outages import Suspicion, describe
 from ..run.outcomes.reporting import is_expected
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker, gates_held_by
+from .gathering import Gathering
 from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
 from .output import OutputWriter
@@ -121,6 +122,7 @@ class Finisher(ServiceThread):
         self._submitted: SimpleQueue[Submission | _Wake | None] = SimpleQueue()
         wake = partial(self._submitted.put, _Wake.FOR_OUTPUT)
         self.output = OutputWriter(session, worker_id, wake=wake)
+        self._gathering = Gathering(in_flight)
         self._batches: deque[Sequence[Submission]] = deque()
         self._locked: list[Submission] = []
         self._retry_locked_at = 0.0
@@ -137,6 +139,7 @@ class Finisher(ServiceThread):
         """Queue an outcome to be recorded."""
         self.reports.expect(attempt, outcome)
         self._submitted.put((attempt, outcome))
+        self._gathering.note_outcome(attempt, outcome, queued=self._submitted.qsize())
         if isinstance(outcome, Ending) and outcome.exhausted_gate:
             # The slot takes its next prefetched job before the outcome is written.
             self._in_flight.withdraw({outcome.exhausted_gate})
@@ -148,6 +151,7 @@ class Finisher(ServiceThread):
         lost. That job runs again when its lease expires.
         """
         self._submitted.put(None)
+        self._gathering.hurry()
         self.join(timeout)
         self._stopping.set()
         self.reports.stop(timeout=timeout)
@@ -225,6 +229,8 @@ class Finisher(ServiceThread):
             queues = self._unblocker.make_pending(self._session.connection, gates)
         finally:
             self._in_flight.remove(ended)
+        if queues:
+            self._gathering.note_handoff()
         self._unblocker.announce(self._session.connection, queues)
 
     def _gather(self) -> list[Submission]:
@@ -236,10 +242,15 @@ class Finisher(ServiceThread):
             timeout = RETRY_LOCKED_EVERY
         with suppress(Empty):
             item = self._submitted.get(timeout=timeout)
+            if isinstance(item, tuple):
+                # Again, because the last write has used up some of its pool's reserve.
+                self._gathering.note_outcome(*item, queued=self._submitted.qsize() + 1)
+                self._gathering.wait()
             while item is not None:
                 if item is not _Wake.FOR_OUTPUT:
                     batch.append(item)
                 if len(batch) >= BATCH:
+                    self._gathering.hurry()
                     return batch
                 item = self._submitted.get_nowait()
             self._stop_requested = True

@@ -1,0 +1,60 @@
+"""Gathering: under a backlog, successes wait briefly so that more of them share a statement.
+
+An outcome waits only while nothing waits for it: neither the next claim nor another job.
+"""
+
+from __future__ import annotations
+
+import threading
+from time import monotonic
+from typing import Final
+
+from ...store.finish import AttemptOutcome, Success
+from ..attempts import Attempt, AttemptsInFlight
+
+#: The most seconds that an outcome waits. A crash meanwhile runs its finished job again.
+GATHER_FOR: Final = 0.02
+
+#: This many outcomes don't wait for more, because they already share most of a statement's cost.
+ENOUGH: Final = 25
+
+#: Seconds without gathering after a job has unblocked another. Only the write of a job's outcome
+#: shows that it has dependents, so one handoff predicts the next.
+PAUSE_AFTER_HANDOFF: Final = 1.0
+
+
+class Gathering:
+    """Decides when the finisher takes the queued outcomes."""
+
+    def __init__(self, in_flight: AttemptsInFlight) -> None:
+        self._in_flight = in_flight
+        self._due = threading.Event()
+        self._paused_until = 0.0
+
+    def note_outcome(self, attempt: Attempt, outcome: AttemptOutcome, *, queued: int) -> None:
+        """End the wait, unless this outcome can wait as one of ``queued``. Thread-safe."""
+        if not self._due.is_set() and not self._can_wait(attempt, outcome, queued):
+            self.hurry()
+
+    def note_handoff(self) -> None:
+        """Note that recorded outcomes have unblocked jobs."""
+        self._paused_until = monotonic() + PAUSE_AFTER_HANDOFF
+
+    def hurry(self) -> None:
+        """End the current wait, or the next one. Thread-safe."""
+        self._due.set()
+
+    def wait(self) -> None:
+        """Wait until the queued outcomes are due. The caller must then take them."""
+        if monotonic() >= self._paused_until:
+            self._due.wait(GATHER_FOR)
+        self._due.clear()
+
+    def _can_wait(self, attempt: Attempt, outcome: AttemptOutcome, queued: int) -> bool:
+        job = attempt.job
+        if job.gates or job.is_capped or attempt.is_express:
+            return False
+        # A crash would make a job that must not run twice dead, although it has succeeded.
+        if not isinstance(outcome, Success) or attempt.runs_once:
+            return False
+        return queued < ENOUGH and queued <= self._in_flight.reserve_of(attempt.pool)
