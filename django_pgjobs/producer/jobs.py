@@ -381,7 +381,7 @@ def _key_of(definition: JobDefinition, arguments: dict[str, Any]) -> str | None:
             f"find() needs a key: declare {definition.name} with unique_by, or pass "
             "idempotency_key to using()."
         )
-    if definition.tenant_by not in definition.unique_by:
+    if definition.tenant_by not in set(definition.unique_by):
         arguments = {name: arguments[name] for name in arguments if name != definition.tenant_by}
     if arguments.keys() != set(definition.unique_by):
         raise InvalidPayload(

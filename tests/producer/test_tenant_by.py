@@ -22,7 +22,7 @@ from django_pgjobs.definitions.arguments.protection import names_to_encrypt
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.testing import assert_enqueued, make_job, run_jobs
+from django_pgjobs.testing import assert_enqueued, eager_jobs, make_job, run_jobs
 from tests.admin.conftest import url
 from tests.app.jobs import noop
 
@@ -168,6 +168,13 @@ def test_a_value_that_is_no_tenant_is_refused(declare, handler, value):
 def test_a_declaration_that_cannot_hold_is_refused(declare, options):
     with pytest.raises(InvalidHandler, match="tenant_by"):
         declare(**{"tenant_by": "org_id"} | options)(untyped)
+
+
+def test_an_eager_job_has_the_tenant(sync):
+    with eager_jobs():
+        job = sync.enqueue(ORG)
+
+    assert (job.status, job.tenant) == ("completed", ORG)
 
 
 def test_the_other_arguments_are_encrypted(declare):

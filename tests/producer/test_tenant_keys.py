@@ -25,7 +25,6 @@ from django_pgjobs import (
     tenant_number,
 )
 from django_pgjobs.administration.cron.declared_schedules import synchronize
-from django_pgjobs.administration.operations.erasure import Person, erase
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import TenantKeyUnknown
@@ -219,13 +218,15 @@ def test_the_check_accepts_a_label_or_a_function(settings, path, is_refused):
 
 
 @pytest.mark.parametrize(("text", "is_erased"), [("Ann-Shop", True), ("shop", False)])
-def test_an_erasure_removes_a_whole_key_and_no_work(text, is_erased):
+def test_an_erasure_removes_a_whole_key_and_no_work(capsys, text, is_erased):
     tenant = Session(pk="ann-shop")
     make_job(noop.using(tenant=tenant), "completed")
     noop.using(tenant=tenant).enqueue()
     operations.put_schedule(noop, name="daily", cron="@daily", tenant=tenant)
 
-    assert erase(None, Person(text=text)).jobs == 0
+    for flag in ("--dry-run", "--no-input"):
+        call_command("pgjobs_erase", "--text", text, flag)
+        assert ("key: 2" in capsys.readouterr().err) is is_erased
 
     fire()
     rows = [*ActiveJob.objects.all(), CompletedJob.objects.get()]

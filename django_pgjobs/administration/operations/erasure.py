@@ -107,6 +107,7 @@ class Erasure:
         kept_files: argument files of erased jobs that another installation may have written, as
             in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
+        tenant_keys: the number of other jobs that lost only their tenant's key, which is the text.
     """
 
     jobs: int = 0
@@ -122,6 +123,7 @@ class Erasure:
     kept_files: list[str] = field(default_factory=list)
     unreached: list[str] = field(default_factory=list)
     uncertain_records: list[str] = field(default_factory=list)
+    tenant_keys: int = 0
 
 
 @on_all_shards
@@ -159,6 +161,7 @@ def erase(
             _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     search.tenant_keys.erase_from_jobs()
+    done.tenant_keys = search.tenant_keys.count_jobs(without=ids)
     with transaction.atomic(using=connection.alias):
         _delete_schedules(schedules, done)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
@@ -201,6 +204,7 @@ def preview(*persons: Person) -> Erasure:
     total = len(ids) + len(schedules + search.find_other_results())
     return Erasure(
         jobs=total,
+        tenant_keys=search.tenant_keys.count_jobs(without=ids),
         uncertain=search.find_doubtful(ids),
         uncertain_records=search.find_doubtful_records(ids),
     )

@@ -34,6 +34,10 @@ class TenantKeys:
         if key and key.lower() in self._lowered:
             self._job_ids.add(job_id)
 
+    def count_jobs(self, *, without: Iterable[int]) -> int:
+        """Count the jobs found so far, except those that are erased as a whole."""
+        return len(self._job_ids.difference(without))
+
     def erase_from_schedules(self) -> None:
         """Call it before the search, so that no job that is fired later has the key."""
         connection = get_connection()

@@ -132,10 +132,7 @@ class Command(ShardCommand):
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
                 seen = preview(*persons)
-            if doubts := seen.uncertain + seen.uncertain_records:
-                self.warn(_describe_doubts(doubts))
-            elif not seen.jobs:
-                self.warn(_NOTHING)
+            self._warn_of_preview(seen)
             if options["dry_run"]:
                 self.write({"matching": seen.jobs}, [f"would erase: {seen.jobs}"], options)
                 return
@@ -151,7 +148,17 @@ class Command(ShardCommand):
         self._warn_of_rest(done)
         self._require_complete(done)
 
+    def _warn_of_preview(self, seen: Erasure) -> None:
+        if seen.tenant_keys:
+            self.warn(f"Jobs that would lose only their tenant's key: {seen.tenant_keys:,}.")
+        if doubts := seen.uncertain + seen.uncertain_records:
+            self.warn(_describe_doubts(doubts))
+        elif not (seen.jobs or seen.tenant_keys):
+            self.warn(_NOTHING)
+
     def _warn_of_rest(self, done: Erasure) -> None:
+        if done.tenant_keys:
+            self.warn(f"Jobs that lost only their tenant's key: {done.tenant_keys:,}.")
         if done.unreached:
             self.warn(f"Not searched: {', '.join(done.unreached)}. Erase the data there yourself.")
         if done.undecoded:
