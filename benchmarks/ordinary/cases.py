@@ -60,8 +60,9 @@ def run(context: Context) -> None:
             with ExitStack() as sites:
                 CASES[case](context, sites, templates)
             print(f"  {case} took {monotonic() - began:.0f} s", flush=True)
+    legend = f"; new is the working tree, old is {context.revision}" if "old" in checkouts else ""
     for table, title in (
-        ("ordinary", f"ordinary: new is the working tree, old is {context.revision}"),
+        ("ordinary", f"ordinary: medians of interleaved turns{legend}"),
         ("ordinary_memory", "ordinary: resident memory of the worker, without its children"),
     ):
         if rows := context.report.results.get(table):
