@@ -78,6 +78,8 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     "pgjobs_batch_has_reader": ("SELECT pgjobs_batch_has_reader(1)",),
     "pgjobs_find_finished": ("SELECT pgjobs_find_finished('{0}')", "TABLE pgjobs_id_ranges"),
     "pgjobs_read_finished": ("SELECT pgjobs_read_finished('{0}')", "TABLE jobs_completed"),
+    "pgjobs_last_ending": ("SELECT pgjobs_last_ending(0, 0, 1)",),
+    "pgjobs_periods_to_search": ("SELECT pgjobs_periods_to_search('{0}', 'members')",),
     "pgjobs_read_members": ("SELECT pgjobs_read_members(0, true)",),
     "pgjobs_close_batch": (
         "INSERT INTO job_batches (id) VALUES (0)",
@@ -89,6 +91,7 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     ),
 }
 TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {
+    "jobs_completed": ("UPDATE job_batches SET is_chronological = false WHERE id = 0",),
     "job_places": (
         "INSERT INTO job_places (gate, job_id) VALUES ('group 0/x', 1)",
         "INSERT INTO job_places (gate, job_id) VALUES ('debounce 0/x', 1)",

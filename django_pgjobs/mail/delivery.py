@@ -14,6 +14,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.mail import get_connection
 from django.core.mail.backends import smtp
+from django.db import connections
 from django.db.models import Func
 from django.utils.module_loading import import_string
 from django.views.decorators.debug import sensitive_variables
@@ -22,6 +23,8 @@ from .. import Backoff, Cancel, JobContext, Retry, job
 from ..conf import get_settings
 from ..models import ActiveJob, JobAttempt
 from ..schema.mail_names import BULK_EMAIL_JOB, EMAIL_JOB
+from ..store.execute import JobId
+from ..store.history import read_lifetimes
 from .backlog import has_bulk_mail, shares_concurrency
 from .options import read_limits
 from .serialization import StoredMessage
@@ -195,13 +198,19 @@ def _fail(context: JobContext, error: Exception, *, may_be_sent: bool) -> NoRetu
     text = f"{type(error).__name__}: {error}"
     if may_be_sent:
         text = f"The email may have arrived, but the provider didn't confirm it. {text}"
-        attempts = JobAttempt.objects.using(context.database).filter(job_id=context.id)
         # Three copies at most. The last one waits, in case the provider has an outage.
-        if (earlier := attempts.filter(error_class__endswith=".Unanswered").count()) <= 1:
+        if (earlier := _count_unanswered(context)) <= 1:
             raise Unanswered(text, delay=timedelta(minutes=30) if earlier else None) from error
     if may_be_sent or _is_permanent(error):
         raise MessageRejected(text) from error
     raise error
+
+
+def _count_unanswered(context: JobContext) -> int:
+    attempts = JobAttempt.objects.using(context.database).filter(job_id=context.id)
+    if since := read_lifetimes(connections[context.database], [JobId(context.id)])["since"]:
+        attempts = attempts.filter(finished_at__gte=since)
+    return attempts.filter(error_class__endswith=".Unanswered").count()
 
 
 def _is_permanent(error: Exception) -> bool:

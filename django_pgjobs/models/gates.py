@@ -101,6 +101,7 @@ class JobBatch(models.Model):
     outsiders = models.JSONField(default=list, editable=False)
     purged = models.IntegerField(default=0, editable=False)
     is_closed = models.BooleanField(default=False, editable=False)
+    is_chronological = models.BooleanField(null=True, editable=False)
 
     objects = AliasManager()
 

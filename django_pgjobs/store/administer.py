@@ -18,6 +18,7 @@ from .execute import (
     fetch_values,
     run,
 )
+from .history import read_first_end
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,7 @@ def keep_cancelled(
     connection: Executor, ids: Sequence[JobId], *, reason: str
 ) -> list[CancelledJob]:
     """Keep jobs from coming back with their parents."""
-    params = {"ids": list(ids), "reason": reason}
+    params = {"ids": list(ids), "reason": reason, "since": read_first_end(connection, ids)}
     return fetch_rows(connection, "administer/keep_cancelled", params, CancelledJob)
 
 

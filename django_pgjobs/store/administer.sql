@@ -84,12 +84,13 @@ FROM buried
 --
 -- ids     bigint[]  other jobs are ignored
 -- reason  text
+-- since   timestamptz  from read_first_end
 --
 -- These jobs then no longer come back when a parent is redriven: see find_dependents.
 --
 -- Returns `id`, `tenant_id`, `status` and `had_ended` (true) of each job changed.
 -- Locks   jobs_completed rows, SKIP LOCKED, until commit.
--- Index   jobs_completed_pkey, in every partition
+-- Index   jobs_completed_pkey, in the partitions since then
 WITH found AS MATERIALIZED (
     SELECT job.id,
         job.completed_at
@@ -99,6 +100,7 @@ WITH found AS MATERIALIZED (
             jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
+            AND jobs_completed.completed_at >= %(since)s::timestamptz
             AND @is_cancelled_by_parents(jobs_completed)
         LIMIT 1
         FOR UPDATE SKIP LOCKED
@@ -113,6 +115,7 @@ FROM found
 WHERE jobs_completed.id = ANY (ARRAY(SELECT found.id FROM found))
     AND jobs_completed.id = found.id
     AND jobs_completed.completed_at = found.completed_at
+    AND jobs_completed.completed_at >= %(since)s::timestamptz
 RETURNING jobs_completed.id,
     jobs_completed.tenant_id,
     jobs_completed.status,

@@ -29,6 +29,13 @@ def read_lifetimes(connection: Executor, ids: Sequence[JobId]) -> dict[str, date
     return {"since": since, "until": until, "recent": now - CLOCK_SKEW}
 
 
+def read_first_end(connection: Executor, ids: Sequence[JobId]) -> datetime | None:
+    """Return when the first of some jobs finished, or None if none is in the history."""
+    params = {"ids": list(ids)}
+    since: datetime | None = fetch_value(connection, "partitions/read_first_end", params)
+    return since
+
+
 def count_attempts_between(
     connection: Executor, ids: Sequence[JobId], since: datetime, until: datetime
 ) -> int:

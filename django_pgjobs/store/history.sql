@@ -15,6 +15,16 @@ FROM (
 ) AS job
 
 
+-- partitions/read_first_end: read when the first of some jobs finished, so that the next statement can prune partitions.
+--
+-- ids  bigint[]
+--
+-- Returns one time, or null if none is in the history.
+-- Index   jobs_active_pkey, jobs_completed_pkey
+SELECT min(ended.completed_at) AS since
+FROM @finished_jobs(%(ids)s::bigint[]) AS ended
+
+
 -- partitions/count_attempts_between: count the recorded attempts of some jobs in a period.
 --
 -- ids    bigint[]

@@ -125,7 +125,12 @@ SELECT wanted.position,
     CASE
         WHEN wanted.is_throttled THEN coalesce(
             (SELECT holder.id FROM @indexed_holder(wanted.tenant_id, wanted.job_name, wanted.key) AS holder),
-            @finished_holder(wanted.tenant_id, wanted.job_name, wanted.key, '-infinity')
+            (
+                SELECT ended.id
+                FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.key) AS period
+                CROSS JOIN @finished_jobs(ARRAY[period.job_id]) AS ended
+                WHERE ended.status = 'completed'
+            )
         )
         ELSE @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.key)
     END AS id
@@ -250,9 +255,7 @@ WITH own AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT id, tenant_id, idempotency_key, meta FROM jobs_active WHERE jobs_active.id = given.id
         UNION ALL
-        SELECT id, tenant_id, idempotency_key, meta FROM jobs_completed
-        WHERE jobs_completed.id = given.id
-            AND jobs_completed.completed_at >= transaction_timestamp() - interval '1 day'
+        SELECT id, tenant_id, idempotency_key, meta FROM @finished_rows(ARRAY[given.id])
         LIMIT 1
     ) AS job
 )
@@ -278,9 +281,7 @@ FROM unnest(%(ids)s::bigint[]) AS given (id)
 CROSS JOIN LATERAL (
     SELECT cancel_requested AS is_cancelled, claims, generation, scheduled_at FROM jobs_active WHERE jobs_active.id = given.id
     UNION ALL
-    SELECT status = 'cancelled', claims, generation, scheduled_at FROM jobs_completed
-    WHERE jobs_completed.id = given.id
-        AND jobs_completed.completed_at >= transaction_timestamp() - interval '1 day'
+    SELECT status = 'cancelled', claims, generation, scheduled_at FROM @finished_rows(ARRAY[given.id])
     LIMIT 1
 ) AS job
 
@@ -388,9 +389,8 @@ CROSS JOIN LATERAL (
     WHERE job.id = outdated.latest_id
     UNION ALL
     SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta, job.group_key
-    FROM jobs_completed AS job
-    WHERE job.id = outdated.latest_id
-        AND job.completed_at > statement_timestamp() - interval '1 minute'
+    FROM @finished_rows(ARRAY[outdated.latest_id]) AS job
+    WHERE job.completed_at > statement_timestamp() - interval '1 minute'
         AND job.status <> 'cancelled'
     LIMIT 1
 ) AS latest

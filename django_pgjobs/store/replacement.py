@@ -9,6 +9,7 @@ from datetime import datetime
 from .connections.placeholders import bigints
 from .enqueue import NewJob, key_gate
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from .history import read_first_end
 from .keys import key_policies
 
 
@@ -67,7 +68,9 @@ def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobI
 
 def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     """Return the jobs that have just finished after starting."""
-    return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
+    wanted = list(ids)
+    params = {"ids": bigints(wanted), "since": read_first_end(connection, wanted)}
+    return fetch_values(connection, "keys/find_started", params)
 
 
 def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, datetime]:
@@ -77,7 +80,11 @@ def find_cancelled(connection: Executor, ids: Iterable[int]) -> dict[JobId, date
 
 def find_successors(connection: Executor, cancelled: Mapping[JobId, datetime]) -> dict[int, JobId]:
     """Map superseded jobs to their successors."""
-    params = {"ids": bigints(cancelled), "completed_at": list(cancelled.values())}
+    params = {
+        "ids": bigints(cancelled),
+        "completed_at": list(cancelled.values()),
+        "since": min(cancelled.values(), default=None),
+    }
     return dict(run(connection, "keys/find_successors", params))
 
 

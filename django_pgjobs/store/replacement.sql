@@ -98,10 +98,8 @@ CROSS JOIN LATERAL (
 
 -- keys/find_started: find out which of some jobs that have just finished had started.
 --
--- ids  bigint[]  the caller saw them unfinished earlier in its transaction
---
--- A lower bound on the finish time prunes older partitions. It has a margin, because a finish time is
--- taken before its commit.
+-- ids    bigint[]
+-- since  timestamptz  from read_first_end
 --
 -- Returns `id` of each.
 -- Index   jobs_completed_pkey
@@ -111,7 +109,7 @@ WHERE (
     SELECT jobs_completed.started_at
     FROM jobs_completed
     WHERE jobs_completed.id = wanted.id
-        AND jobs_completed.completed_at >= transaction_timestamp() - interval '1 day'
+        AND jobs_completed.completed_at >= %(since)s::timestamptz
     LIMIT 1
 ) IS NOT NULL
 
@@ -130,7 +128,8 @@ WHERE ended.status = 'cancelled' OR @is_unneeded(ended)
 -- keys/find_successors: find the jobs that have superseded some finished jobs, unless they have left the history.
 --
 -- ids           bigint[]
--- completed_at  timestamptz[]  from find_cancelled, to prune partitions
+-- completed_at  timestamptz[]  from find_cancelled
+-- since         timestamptz    the earliest of them, to prune partitions
 --
 -- Returns `id` of each superseded job, and its `successor_id`.
 -- Index   jobs_completed_pkey, jobs_active_pkey
@@ -140,6 +139,7 @@ CROSS JOIN LATERAL (
     SELECT job.id, job.end_reason, job.cause_id
     FROM jobs_completed AS job
     WHERE job.id = wanted.id AND job.completed_at = wanted.completed_at
+        AND job.completed_at >= %(since)s::timestamptz
     LIMIT 1
 ) AS superseded
 WHERE superseded.end_reason = @SUPERSEDED_END

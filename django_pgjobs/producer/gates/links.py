@@ -44,9 +44,8 @@ def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJo
     for batch_id, ids in _by_batch(jobs).items():
         if batch_id not in new:
             hold_batch(connection, batch_id)
-        problems = [
-            member.problem for member in join_batch(connection, batch_id, ids) if member.problem
-        ]
+        members = join_batch(connection, batch_id, ids, is_new=batch_id in new)
+        problems = [member.problem for member in members if member.problem]
         if problems:
             hint = _shard_hint() if problems[0] == "unknown" else ""
             raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)

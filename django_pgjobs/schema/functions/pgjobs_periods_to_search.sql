@@ -1,6 +1,7 @@
 -- The periods that one pass of a search in the history reads.
 --
--- Those of the last pass cover all time, so a wrong clock or a wrong hint only makes the search slower.
+-- Those of 'everything' cover all time, so a wrong clock or a wrong hint only makes the search slower. For 'members', the
+-- ids are those of batches. A batch has a period only if all its finished members are certain to be in it.
 CREATE FUNCTION pgjobs_periods_to_search(ids bigint[], pass text)
 RETURNS TABLE (since timestamptz, until timestamptz) LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -22,6 +23,10 @@ BEGIN
             SELECT '-infinity'
         ) AS bounds (bound)
         ORDER BY bound DESC;
+    ELSIF pass = 'members' AND has_column_privilege('job_batches', 'is_chronological', 'SELECT') THEN
+        RETURN QUERY SELECT @earliest_end(job_batches), 'infinity'::timestamptz
+        FROM job_batches
+        WHERE id = ANY (ids) AND is_chronological;
     END IF;
 END
 $$;

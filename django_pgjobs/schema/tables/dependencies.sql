@@ -35,6 +35,8 @@ CREATE TABLE job_batches (
     purged      integer     NOT NULL DEFAULT 0,
     -- A job that waited for the batch has been unblocked, so the batch takes no more members.
     is_closed   boolean     NOT NULL DEFAULT false,
+    -- No member has finished more than an hour before `created_at`, so earlier partitions have none. Null if unknown.
+    is_chronological  boolean DEFAULT true,
 
     CONSTRAINT job_batches_pkey PRIMARY KEY (id)
 );

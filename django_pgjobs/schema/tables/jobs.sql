@@ -253,6 +253,9 @@ CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (stat
 CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status, completed_at)
     WHERE fingerprint IS NOT NULL;
 
+CREATE TRIGGER jobs_completed_member_ended AFTER INSERT OR UPDATE OF completed_at, batch_id ON jobs_completed
+    FOR EACH ROW WHEN (NEW.batch_id <> NEW.id) EXECUTE FUNCTION pgjobs_member_ended();
+
 -- Keeps a missing partition from failing a completion. Normally empty: maintenance creates partitions early.
 CREATE TABLE jobs_completed_default PARTITION OF jobs_completed DEFAULT;
 

@@ -15,6 +15,7 @@ from ..execute import (
     fetch_rows,
     fetch_value,
     fetch_values,
+    run,
 )
 from .dependencies import BatchProgress
 
@@ -45,10 +46,29 @@ def hold_batch(connection: Executor, batch_id: int) -> None:
     execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
 
 
-def join_batch(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[Membership]:
-    """Make new jobs members of a batch."""
+def join_batch(
+    connection: Executor, batch_id: int, ids: Sequence[JobId], *, is_new: bool = False
+) -> list[Membership]:
+    """Make new jobs members of a batch. One that ``is_new`` was created in this transaction."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
-    return fetch_rows(connection, "dependencies/join_batch", params, Membership)
+    rows = run(connection, "dependencies/join_batch", params)
+    may_have_ended = any(was_idle and problem != "unknown" for _, problem, was_idle in rows)
+    if may_have_ended and not is_new and has_finished_member(connection, batch_id):
+        return [Membership(job_id, "ended") for job_id, _, _ in rows]
+    return [Membership(job_id, problem) for job_id, problem, _ in rows]
+
+
+def read_members_since(connection: Executor, batch_id: int) -> datetime | None:
+    """Return the time before which no member of a batch has finished, if that is known."""
+    params = {"batch_id": batch_id}
+    since: datetime | None = fetch_value(connection, "dependencies/read_members_since", params)
+    return since
+
+
+def has_finished_member(connection: Executor, batch_id: int) -> bool:
+    """Return whether a member of a batch is in the history, or has been."""
+    params = {"batch_id": batch_id, "since": read_members_since(connection, batch_id)}
+    return bool(fetch_value(connection, "dependencies/has_finished_member", params))
 
 
 def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:
@@ -69,7 +89,12 @@ def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
 
 def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
     """Return the progress of a batch."""
-    return fetch_row(connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress)
+    params = {"batch_id": batch_id, "since": read_members_since(connection, batch_id)}
+    if counts := fetch_rows(connection, "dependencies/count_batch", params, BatchProgress):
+        return counts[0]
+    # Between the two statements, a member has finished under a clock that was set back.
+    params["since"] = None
+    return fetch_row(connection, "dependencies/count_batch", params, BatchProgress)
 
 
 def keep_members(

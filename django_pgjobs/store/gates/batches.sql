@@ -36,17 +36,15 @@ FOR KEY SHARE
 -- its dependents have already been unblocked.
 --
 -- Returns `id` and `problem` (null, 'unknown', 'ended' or 'circle') of each. On a problem, the caller rolls back.
+--         With `was_idle`, the batch had no unfinished member, so it has also ended if has_finished_member says so.
 -- Locks   only new rows.
--- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_batch
+-- Index   jobs_active_pkey, jobs_active_batch
 WITH batch AS MATERIALIZED (
     SELECT found.is_over
             AND (SELECT job_batches.id FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint) IS NULL AS is_unknown,
         found.is_over
-            AND (
-                (SELECT job_batches.is_closed FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint)
-                OR EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint)
-                OR EXISTS (SELECT FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint)
-            ) AS has_ended
+            AND (SELECT job_batches.is_closed FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint) AS has_ended,
+        found.is_over
     FROM (
         SELECT (
             SELECT member.id
@@ -82,7 +80,30 @@ RETURNING jobs_active.id,
                     )
                 )
         ) THEN 'circle'
-    END AS problem
+    END AS problem,
+    batch.is_over AS was_idle
+
+
+-- dependencies/read_members_since: read from when on the history may have members of a batch.
+--
+-- batch_id  bigint
+--
+-- The planner prunes partitions only by a value that it is given, so this is a statement of its own.
+--
+-- Returns one time, or null for the whole history.
+-- Index   job_batches_pkey
+SELECT @members_since(%(batch_id)s::bigint) AS since
+
+
+-- dependencies/has_finished_member: tell whether any member of a batch has finished.
+--
+-- batch_id  bigint
+-- since     timestamptz  from read_members_since
+--
+-- Returns one boolean.
+-- Index   jobs_completed_batch, in the partitions since then
+SELECT EXISTS (SELECT FROM jobs_completed AS job WHERE job.batch_id = %(batch_id)s::bigint AND job.completed_at >= @given_since())
+    OR EXISTS (SELECT FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint) AS has_finished_member
 
 
 -- dependencies/find_outsiders: find which of the given jobs are unfinished and not in the batch.
@@ -126,12 +147,14 @@ WHERE job_batches.id = ANY (%(ids)s::bigint[])
 -- dependencies/count_batch: count the members of a batch by status.
 --
 -- batch_id  bigint
+-- since     timestamptz  from read_members_since
 --
 -- Existing jobs that held the keys of members count too. Members that were deleted under database format 2,
 -- which did not save their outcome, count as cancelled unless they had succeeded.
 --
--- Returns the counts `unfinished`, `completed`, `dead`, `cancelled` and, of those, `unneeded`.
--- Index   jobs_active_batch, jobs_completed_batch, in every partition
+-- Returns the counts `unfinished`, `completed`, `dead`, `cancelled` and, of those, `unneeded`. There is no row if
+--         `since` no longer holds.
+-- Index   jobs_active_batch, jobs_completed_batch, in the partitions since then
 WITH batch AS MATERIALIZED (
     SELECT job_batches.outsiders,
         job_batches.purged
@@ -149,9 +172,10 @@ members AS (
     UNION ALL
     SELECT 'pending', NULL FROM jobs_active WHERE jobs_active.batch_id = %(batch_id)s::bigint
     UNION ALL
-    SELECT job.status, @fingerprint_if_cancelled(job, '-infinity')
+    SELECT job.status, @fingerprint_if_cancelled(job, @given_since())
     FROM jobs_completed AS job
     WHERE job.batch_id = %(batch_id)s::bigint
+        AND job.completed_at >= @given_since()
     UNION ALL
     SELECT 'pending', NULL FROM outsiders WHERE @is_unfinished(outsiders.id)
     UNION ALL
@@ -165,6 +189,7 @@ SELECT count(*) FILTER (WHERE members.status = 'pending')::integer AS unfinished
         AS cancelled,
     count(*) FILTER (WHERE members.status = 'cancelled' AND @is_unneeded(members))::integer AS unneeded
 FROM members
+HAVING %(since)s::timestamptz IS NULL OR %(since)s::timestamptz <= @members_since(%(batch_id)s::bigint)
 
 
 -- dependencies/keep_members: save the outcomes of batch members whose partition is about to be dropped.
@@ -183,7 +208,8 @@ WITH batches AS MATERIALIZED (
         EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = job_batches.id)
             OR @has_unfinished_member(job_batches.id) AS is_needed
     FROM job_batches
-    WHERE job_batches.created_at < %(ends_at)s::timestamptz
+    WHERE @earliest_end(job_batches) < %(ends_at)s::timestamptz
+        OR NOT job_batches.is_chronological
 )
 INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, fingerprint, job_name, result)
 SELECT batches.id,

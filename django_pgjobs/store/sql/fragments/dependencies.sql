@@ -25,7 +25,7 @@
 CASE WHEN @job.status = 'cancelled' THEN (
     SELECT same.fingerprint
     FROM jobs_completed AS same
-    WHERE same.id = @job.id AND same.completed_at = @job.completed_at AND same.completed_at > @since
+    WHERE same.id = @job.id AND same.completed_at = @job.completed_at AND same.completed_at >= @since
 ) END
 
 -- has_failed(ended): whether a job counts as a failure for its batch and its dependents.

@@ -18,16 +18,11 @@ END
 -- expiry_reason(job): the error message for a row of jobs_active that has expired.
 'Expired: not started by ' || @job.expires_at::text || '.' || coalesce(' It was held by ' || @job.held_by || '.', '')
 
+-- is_ending(attempt, generation): whether a row of job_attempts is of that generation, and no plain requeue.
+(@attempt.generation = @generation AND (@attempt.outcome <> 'released' OR @attempt.error_class IS NOT NULL))
+
 -- last_ending(job): the latest recorded attempt since a job's last redrive, other than a plain requeue, for a FROM clause.
-(
-    SELECT ending.outcome, ending.error_class, ending.error_message
-    FROM job_attempts AS ending
-    WHERE ending.job_id = @job.id
-        AND ending.generation = @job.generation
-        AND (ending.outcome <> 'released' OR ending.error_class IS NOT NULL)
-    ORDER BY ending.claim DESC
-    LIMIT 1
-)
+pgjobs_last_ending(@job.id, @job.generation, @job.claims - (@job.status = 'running')::integer)
 
 -- is_late_retry(job, time): whether a row of jobs_active would start over, at a time, after its expiry.
 -- A plain snooze is no retry, except after a failed step, and clears the counts of free retries in `outages`.

@@ -11,5 +11,15 @@ pgjobs_find_finished(@with_history_locked(@ids))
 -- finished_rows(ids): their whole rows, which a producer's role may not read.
 pgjobs_read_finished(@with_history_locked(@ids))
 
+-- earliest_end(batch): the time before which no member of a row of job_batches has finished, if it `is_chronological`.
+-- The margin keeps small corrections of the clock from marking batches.
+(@batch.created_at - interval '1 hour')
+
+-- members_since(batch_id): the time before which the history has no member of a batch, or null if that is unknown.
+(SELECT period.since FROM pgjobs_periods_to_search(ARRAY[@batch_id], 'members') AS period)
+
+-- given_since(): the parameter `since`, where null stands for all time. The planner can prune partitions by it.
+coalesce(%(since)s::timestamptz, '-infinity')
+
 -- is_in_lifetimes(time): whether a time is in the result of read_lifetimes, or may have come after that statement.
 (@time BETWEEN coalesce(%(since)s::timestamptz, '-infinity') AND coalesce(%(until)s::timestamptz, 'infinity') OR @time >= %(recent)s::timestamptz)

@@ -1,6 +1,56 @@
--- 0038_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0039_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
+
+CREATE OR REPLACE FUNCTION pgjobs_close_batch(batch bigint) RETURNS boolean LANGUAGE plpgsql VOLATILE AS $$
+DECLARE
+    has_unseen_end boolean;
+BEGIN
+    PERFORM FROM job_batches WHERE id = batch FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN NOT EXISTS (SELECT FROM job_batches WHERE id = batch);
+    END IF;
+    IF (SELECT id FROM jobs_active WHERE batch_id = batch ORDER BY id LIMIT 1) IS NOT NULL THEN
+        RETURN false;
+    END IF;
+    EXECUTE 'SELECT EXISTS (SELECT FROM jobs_completed WHERE batch_id = $1 AND completed_at BETWEEN $2 AND $3)'
+        INTO has_unseen_end USING batch, statement_timestamp(), clock_timestamp();
+    IF has_unseen_end THEN
+        RETURN false;
+    END IF;
+    UPDATE job_batches SET is_closed = true WHERE id = batch;
+    RETURN true;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION pgjobs_periods_to_search(ids bigint[], pass text)
+RETURNS TABLE (since timestamptz, until timestamptz) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    today timestamptz := date_trunc('day', statement_timestamp(), 'UTC');
+BEGIN
+    IF pass = 'today' THEN
+        RETURN QUERY SELECT today, today + interval '24 hours';
+    ELSIF pass = 'hints' AND has_table_privilege('pgjobs_id_ranges', 'SELECT') THEN
+        RETURN QUERY SELECT DISTINCT starts_at, ends_at
+        FROM unnest(ids) AS id
+        JOIN pgjobs_id_ranges ON first_id IS NOT NULL AND numrange(first_id, last_id, '[]') @> id::numeric
+        ORDER BY starts_at;
+    ELSIF pass = 'everything' THEN
+        RETURN QUERY SELECT bound, lead(bound, 1, 'infinity') OVER (ORDER BY bound)
+        FROM (
+            SELECT today - days * interval '24 hours'
+            FROM generate_series(1, (SELECT count(*) FROM pg_inherits WHERE inhparent = 'jobs_completed'::regclass), 30) AS days
+            UNION ALL
+            SELECT '-infinity'
+        ) AS bounds (bound)
+        ORDER BY bound DESC;
+    ELSIF pass = 'members' AND has_column_privilege('job_batches', 'is_chronological', 'SELECT') THEN
+        RETURN QUERY SELECT (job_batches.created_at - interval '1 hour'), 'infinity'::timestamptz
+        FROM job_batches
+        WHERE id = ANY (ids) AND is_chronological;
+    END IF;
+END
+$$;
 
 CREATE FUNCTION pgjobs_overridden_gates(low text, high text, most integer)
 RETURNS SETOF text
@@ -48,6 +98,20 @@ BEGIN
         NEW.tenant_key := NULL;
     END IF;
     RETURN NEW;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION pgjobs_read_members(batch bigint, with_successes boolean) RETURNS SETOF jobs_completed
+LANGUAGE plpgsql STABLE STRICT ROWS 10 SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    since timestamptz := (SELECT period.since FROM pgjobs_periods_to_search(ARRAY[batch], 'members') AS period);
+BEGIN
+    IF since > statement_timestamp() - interval '7 days' THEN
+        RETURN QUERY EXECUTE 'SELECT * FROM jobs_completed WHERE batch_id = $1 AND ($2 OR status > ''completed'')
+            AND completed_at >= $3' USING batch, with_successes, since;
+        RETURN;
+    END IF;
+    RETURN QUERY SELECT * FROM jobs_completed WHERE batch_id = batch AND (with_successes OR status > 'completed');
 END
 $$;
 

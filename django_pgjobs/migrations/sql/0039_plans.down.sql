@@ -1,4 +1,4 @@
--- 0038_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
+-- 0039_plans: the functions that have changed. Written by `make plans`; see tools/plans.py.
 --
 -- Locks: no table.
 
@@ -111,6 +111,13 @@ LANGUAGE sql STABLE AS $$
     ) AS first ON true
 $$;
 
+CREATE OR REPLACE FUNCTION pgjobs_read_members(batch bigint, with_successes boolean) RETURNS SETOF jobs_completed
+LANGUAGE plpgsql STABLE STRICT ROWS 10 SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+    RETURN QUERY SELECT * FROM jobs_completed WHERE batch_id = batch AND (with_successes OR status > 'completed');
+END
+$$;
+
 CREATE OR REPLACE FUNCTION pgjobs_schedule_edited() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF (NEW.cron_expression, NEW.timezone) <> (OLD.cron_expression, OLD.timezone) OR NEW.enabled AND NOT OLD.enabled THEN
@@ -129,3 +136,46 @@ $$;
 DROP FUNCTION pgjobs_override_of;
 
 DROP FUNCTION pgjobs_overridden_gates;
+
+CREATE OR REPLACE FUNCTION pgjobs_periods_to_search(ids bigint[], pass text)
+RETURNS TABLE (since timestamptz, until timestamptz) LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    today timestamptz := date_trunc('day', statement_timestamp(), 'UTC');
+BEGIN
+    IF pass = 'today' THEN
+        RETURN QUERY SELECT today, today + interval '24 hours';
+    ELSIF pass = 'hints' AND has_table_privilege('pgjobs_id_ranges', 'SELECT') THEN
+        RETURN QUERY SELECT DISTINCT starts_at, ends_at
+        FROM unnest(ids) AS id
+        JOIN pgjobs_id_ranges ON first_id IS NOT NULL AND numrange(first_id, last_id, '[]') @> id::numeric
+        ORDER BY starts_at;
+    ELSIF pass = 'everything' THEN
+        RETURN QUERY SELECT bound, lead(bound, 1, 'infinity') OVER (ORDER BY bound)
+        FROM (
+            SELECT today - days * interval '24 hours'
+            FROM generate_series(1, (SELECT count(*) FROM pg_inherits WHERE inhparent = 'jobs_completed'::regclass), 30) AS days
+            UNION ALL
+            SELECT '-infinity'
+        ) AS bounds (bound)
+        ORDER BY bound DESC;
+    END IF;
+END
+$$;
+
+CREATE OR REPLACE FUNCTION pgjobs_close_batch(batch bigint) RETURNS boolean LANGUAGE plpgsql VOLATILE AS $$
+BEGIN
+    PERFORM FROM job_batches WHERE id = batch FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN NOT EXISTS (SELECT FROM job_batches WHERE id = batch);
+    END IF;
+    -- The caller would not see how a member has ended since its statement began.
+    IF (SELECT id FROM jobs_active WHERE batch_id = batch ORDER BY id LIMIT 1) IS NOT NULL OR EXISTS (
+        SELECT FROM jobs_completed
+        WHERE batch_id = batch AND completed_at BETWEEN statement_timestamp() AND clock_timestamp()
+    ) THEN
+        RETURN false;
+    END IF;
+    UPDATE job_batches SET is_closed = true WHERE id = batch;
+    RETURN true;
+END
+$$;
