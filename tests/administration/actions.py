@@ -21,7 +21,7 @@ from django_pgjobs.administration import (
     workers,
 )
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
-from django_pgjobs.administration.operations import cancellations, steps
+from django_pgjobs.administration.operations import cancellations, limit_keys, steps
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store.administer import Cause
 from tests import factories
@@ -107,6 +107,7 @@ ACTS = {
         factories.BreakerFactory(name="erp", state="open", retry_at=factories.server_now())
         and probes.probe_breaker(who, "erp")
     ),
+    "override_key": lambda who: limit_keys.override_key(who, "bank", "7", "", concurrency=1),
     "override_limit": lambda who: limits.override_limit(
         who, factories.LimitFactory().pk, "", concurrency=1
     ),

@@ -133,10 +133,6 @@ BEGIN
 END
 $$;
 
-DROP FUNCTION pgjobs_override_of;
-
-DROP FUNCTION pgjobs_overridden_gates;
-
 CREATE OR REPLACE FUNCTION pgjobs_periods_to_search(ids bigint[], pass text)
 RETURNS TABLE (since timestamptz, until timestamptz) LANGUAGE plpgsql STABLE AS $$
 DECLARE
