@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Set
 from dataclasses import dataclass, fields
 from datetime import datetime
-from typing import Final, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 from django.utils import timezone
 
@@ -111,6 +111,9 @@ class UnsuccessfulFilter:
         tenant: an id, a UUID or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         fingerprint: the fingerprint of the job's last error.
+        error_classes: the dotted path of that error's class, or several with commas between them.
+            ``none`` matches jobs without an error.
+        fault: ``site`` leaves out the webhooks that failed because of a customer's receiver.
         since: finished at or after this aware datetime.
         until: finished before this aware datetime.
         all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
@@ -128,11 +131,16 @@ class UnsuccessfulFilter:
     since: datetime | None = None
     until: datetime | None = None
     all: bool = False
+    error_classes: str | None = None
+    fault: Literal["site"] | None = None
 
     def __post_init__(self) -> None:
         make_plain(self)
         _check(self, {JobStatus.DEAD.value, JobStatus.CANCELLED.value})
         _check_text("fingerprint", self.fingerprint)
+        _check_text("error_classes", self.error_classes)
+        if self.fault not in (None, "site"):
+            raise OperationError(f"fault must be 'site' or None, not {self.fault!r}.")
 
     def find(
         self,
@@ -149,6 +157,8 @@ class UnsuccessfulFilter:
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
             fingerprint=self.fingerprint,
+            error_classes=self.error_classes.split(",") if self.error_classes else None,
+            own_only=self.fault is not None,
             **parameters_of(self, tenants),
         )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import TypedDict, Unpack
+from typing import Final, TypedDict, Unpack
 
 from ..states import EndReason, JobStatus
 from .execute import (
@@ -241,6 +241,10 @@ def count_unfinished_jobs(
     return fetch_row(connection, "administer/count_unfinished_jobs", params, CountedJobs)
 
 
+#: Among the error classes of a filter, this stands for the jobs that have none.
+NO_ERROR: Final = "none"
+
+
 def find_unsuccessful_jobs(
     connection: Executor,
     *,
@@ -248,11 +252,20 @@ def find_unsuccessful_jobs(
     until_id: int,
     limit: int,
     fingerprint: str | None,
+    error_classes: list[str] | None = None,
+    own_only: bool = False,
     **wanted: Unpack[Wanted],
 ) -> FoundJobs:
     """Search a batch of dead or cancelled jobs."""
     batch = {"after_id": after_id, "until_id": until_id, "limit": limit}
-    params = {**batch, "fingerprint": fingerprint, **wanted}
+    classes = error_classes and ["" if name == NO_ERROR else name for name in error_classes]
+    params = {
+        **batch,
+        "fingerprint": fingerprint,
+        "classes": classes,
+        "own_only": own_only,
+        **wanted,
+    }
     return fetch_row(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)
 
 

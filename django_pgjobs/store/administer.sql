@@ -471,6 +471,8 @@ FROM by_tenant
 -- tenants      bigint[]     null: any
 -- batch_id     bigint       null: any
 -- fingerprint  text         of the last error; null: any
+-- classes      text[]       of the last error, with '' for a job that has none; null: any
+-- own_only     boolean      leave out the webhooks that failed because of a customer's receiver
 -- since        timestamptz  finished at or after; null: at any time
 -- until        timestamptz  finished before; null: at any time
 --
@@ -491,6 +493,8 @@ matching AS MATERIALIZED (
     FROM examined
     WHERE @matches_filter(examined)
         AND (%(fingerprint)s::text IS NULL OR examined.fingerprint = %(fingerprint)s::text)
+        AND (%(classes)s::text[] IS NULL OR coalesce(examined.error_class, '') = ANY (%(classes)s::text[]))
+        AND NOT (%(own_only)s::boolean AND @is_customers_fault(examined))
 )
 SELECT ARRAY(SELECT matching.id FROM matching ORDER BY matching.id) AS ids,
     ARRAY(SELECT DISTINCT matching.tenant_id FROM matching) AS tenants,

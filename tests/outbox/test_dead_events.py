@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from django.urls import reverse
 
+from django_pgjobs.exceptions import OperationError
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import UnsuccessfulFilter
 from django_pgjobs.states import EVENT_JOBS, EXPIRED, FOR_CUSTOMER
 from tests import factories
 from tests.observability.backlogs import problems_of, site
@@ -18,6 +22,30 @@ def died_of_age(error_class="a.Down", meta=None):
         job_name=EVENT_JOBS[0], fingerprint=EXPIRED, error_class=error_class, meta=meta
     )
     return event.pk
+
+
+@pytest.mark.parametrize("error", ["Down", "Bug"])
+def test_the_button_redrives_only_the_events_that_its_problem_counts(admin_client, site, error):
+    counted = {
+        "Down": {died_of_age(), died_of_age(None)},
+        "Bug": {died_of_age("a.Bug", CUSTOMERS | {"own_error": True})},
+    }
+    died_of_age(meta=CUSTOMERS)
+    died_of_age(None, CUSTOMERS)
+    shown = admin_client.get(reverse("admin:app_list", args=["django_pgjobs"])).context["problems"]
+    (url,) = [fix.url for problem, fix in shown if error in problem.text]
+
+    confirmation = admin_client.get(url).context
+    admin_client.post(confirmation["address"], {"reason": "Fixed", "pace": "all"})
+
+    assert confirmation["seen"].count == len(counted[error])
+    assert set(ActiveJob.objects.values_list("pk", flat=True)) == counted[error]
+
+
+@pytest.mark.parametrize(("name", "value"), [("fault", "theirs"), ("error_classes", "")])
+def test_an_invalid_filter_is_rejected(name, value):
+    with pytest.raises(OperationError, match=name):
+        UnsuccessfulFilter(**{name: value})
 
 
 @pytest.mark.parametrize("customers", [5, 20])

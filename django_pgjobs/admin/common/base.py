@@ -53,7 +53,7 @@ SINGLE_FIELDS: Final = frozenset(
         *(PARAMETER, "id", "action", "q", "after", "before", "period", "claim", "enabled__exact"),
         *("job", "queue", "tenant", "batch", "status", "fingerprint", "since", "until"),
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
-        *("key", "value", "what", "who", "resume", "all"),
+        *("key", "value", "what", "who", "resume", "all", "error_classes", "fault"),
         *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
     }
 )

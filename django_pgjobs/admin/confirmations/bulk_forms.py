@@ -59,6 +59,8 @@ class FilterForm(forms.Form):
     batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = StatusField()
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
+    error_classes = forms.CharField(required=False, max_length=255, strip=False)
+    fault = forms.ChoiceField(required=False, choices=[("site", "site")])
     since = _TimeField(required=False, validators=[_check_time])
     until = _TimeField(required=False, validators=[_check_time])
     # A BooleanField would read "0" and "no" as true.

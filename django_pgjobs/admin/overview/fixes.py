@@ -13,6 +13,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration.access.actors import may
+from ...administration.access.tenants import tenants_of
 from ...administration.operations import (
     CANCEL_JOB,
     MANAGE_BREAKER,
@@ -28,7 +29,7 @@ from ...observability.status.causes import MORE
 from ...observability.status.health import DEAD_WITHIN
 from ...observability.status.problems import Problem, Subject
 from ...schema.gate_names import BREAKER, split_gate
-from ...states import EXPIRED, JobStatus
+from ...states import EVENT_JOBS, EXPIRED, JobStatus
 from ..common.links import admin_url, is_on_site
 from ..job_names.actions import PAUSE_JOB
 
@@ -112,7 +113,8 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
     name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
-    fix = replace(_action(problem.subject, name, request) or link, about=link.url)
+    action = _redrive(problem, request) or _action(problem.subject, name, request)
+    fix = replace(action or link, about=link.url)
     is_failing = problem.job_name and any(one.key == problem.key for one in problem.consequences)
     retry = is_failing and _action(Subject.FAILING_JOBS, problem.job_name, request)
     return replace(fix, retry=retry.url) if retry else fix
@@ -136,19 +138,29 @@ def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | No
     return None
 
 
+def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
+    """Return the button that redrives the jobs that a problem counts, if it is about lost jobs."""
+    is_loss = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
+    if not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
+        return None
+    since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
+    query = {"status": "dead", "fingerprint": problem.name, "since": since}
+    if problem.subject == Subject.EXPIRED_JOBS:
+        query |= {"status": "cancelled", "fingerprint": EXPIRED, "queue": problem.name}
+    if problem.error_classes:
+        query |= {"job": problem.job_name, "error_classes": problem.error_classes}
+    # For a user who is limited to some tenants, problems count the customers' faults too.
+    if problem.job_name in EVENT_JOBS and tenants_of(request.user) is None:
+        query["fault"] = "site"
+    return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
+
+
 def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
     user = request.user
     match subject:
         case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
             label = _("Resume %(queue)s…") % {"queue": name}
             return Fix(label, admin_url(request, "queueconfig", "resume", queue=name))
-        case Subject.DEAD_JOBS | Subject.EXPIRED_JOBS if name and may(user, REDRIVE_JOB):
-            # Only the jobs that the problem counted, not those that died of this error weeks ago.
-            since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
-            query = {"status": "dead", "fingerprint": name, "since": since}
-            if subject == Subject.EXPIRED_JOBS:
-                query |= {"status": "cancelled", "fingerprint": EXPIRED, "queue": name}
-            return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
         case Subject.WORKER if may(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER) and is_on_site(request, "breaker"):

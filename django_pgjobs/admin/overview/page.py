@@ -330,6 +330,8 @@ class Redrive:
             and (wanted.status, wanted.queue, wanted.batch) == (JobStatus.DEAD.value, None, None)
             and wanted.job in {None, problem.job_name}
             and wanted.fingerprint in {None, problem.name}
+            and wanted.error_classes in {None, problem.error_classes}
+            and (wanted.fault is None or self.action.tenants is None)
             and (wanted.since is None or aware(wanted.since) <= self.now - problem.age)
             and self.now - problem.last_age < min(asked_at, aware(wanted.until or asked_at))
         )

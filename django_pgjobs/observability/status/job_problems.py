@@ -15,6 +15,8 @@ from ...conf import get_settings
 from ...definitions.attempts.errors import http_status_in
 from ...definitions.registry import registry
 from ...parsing.suggestions import nearest
+from ...states import EXPIRED
+from ...store.administer import NO_ERROR
 from ...store.monitoring.errors import DEAD_EXAMINED, DeadJobs, RefusedJobs
 from ...store.monitoring.queues import QueueState, QueueWait
 from ...store.monitoring.stuck import Failures
@@ -254,7 +256,17 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         last_age=jobs.last_age,
         job_name=jobs.job_name,
         advice=advice[0] if jobs.is_redrivable else "",
+        error_classes=_error_classes_of(jobs),
     )
+
+
+def _error_classes_of(jobs: DeadJobs) -> str:
+    if jobs.fingerprint != EXPIRED:
+        return ""
+    classes = [jobs.error_class] if jobs.error_class else []
+    if not jobs.is_further_cause:
+        classes.append(NO_ERROR)
+    return ",".join(classes)
 
 
 def unchecked_dead_jobs_problem() -> Problem:

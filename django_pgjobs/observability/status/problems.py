@@ -122,6 +122,7 @@ class Problem:
         last_age: the time since it last lost a job, if known.
         job_name: the name of the jobs that are dead.
         advice: the sentence of ``detail`` that says to redrive them.
+        error_classes: what tells them from others with their fingerprint, as in a filter.
     """
 
     text: str
@@ -146,6 +147,7 @@ class Problem:
     job_name: str = ""
     advice: str = ""
     tenant_id: int = 0
+    error_classes: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)

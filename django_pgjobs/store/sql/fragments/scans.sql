@@ -37,7 +37,8 @@ ORDER BY job_attempts.finished_at DESC
 -- next_unsuccessful(status, condition): the next page of jobs that ended with a status, if a filter asks for that one.
 (
     SELECT jobs_completed.id, jobs_completed.job_name, jobs_completed.queue_name,
-        jobs_completed.tenant_id, jobs_completed.batch_id, jobs_completed.fingerprint
+        jobs_completed.tenant_id, jobs_completed.batch_id, jobs_completed.fingerprint,
+        jobs_completed.error_class, jobs_completed.meta
     FROM jobs_completed
     WHERE %(status)s::text = @status
         AND jobs_completed.status = @status
