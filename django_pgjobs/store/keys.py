@@ -20,11 +20,13 @@ class KeyHolder:
 
     Attributes:
         taken_at: when that job was enqueued, if it has finished.
+        is_child: it is an unfinished child of a workflow, and may be cancelled with that.
     """
 
     position: int
     job_id: JobId | None
     taken_at: datetime | None
+    is_child: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -440,6 +440,7 @@ WHERE @has_id(jobs_active, given.id)
 --
 -- Returns `position` (from 1) of each key; `job_id` of its holder and, if that has finished, `taken_at`;
 -- or nulls if the caller got it. A key is missing if another session took it meanwhile: try again.
+-- `is_child` says whether the holder has the key in the unique index and belongs to a workflow.
 -- Locks   the rows of job_keys that it takes, in the order of their keys, until commit.
 -- Index   job_keys_pkey, jobs_active_idempotency
 WITH wanted AS MATERIALIZED (
@@ -458,15 +459,18 @@ WITH wanted AS MATERIALIZED (
 held AS MATERIALIZED (
     SELECT wanted.position,
         holder.job_id,
-        holder.taken_at
+        holder.taken_at,
+        holder.is_child
     FROM wanted
     CROSS JOIN LATERAL (
         SELECT unfinished.id AS job_id,
-            NULL::timestamptz AS taken_at
+            NULL::timestamptz AS taken_at,
+            (unfinished.meta ? 'workflows') IS TRUE AS is_child
         FROM @indexed_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS unfinished
         UNION ALL
         SELECT period.job_id,
-            period.taken_at
+            period.taken_at,
+            false
         FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS period
         WHERE period.job_id <> ALL (%(released)s::bigint[])
         LIMIT 1
@@ -494,12 +498,14 @@ taken AS (
 )
 SELECT held.position,
     held.job_id,
-    held.taken_at
+    held.taken_at,
+    held.is_child
 FROM held
 UNION ALL
 SELECT wanted.position,
     NULL,
-    NULL
+    NULL,
+    false
 FROM taken
 JOIN wanted ON wanted.tenant_id = taken.tenant_id
     AND wanted.job_name = taken.job_name

@@ -11,11 +11,12 @@ from django.db import connection as django_connection
 from django_pgjobs import JobContext
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.gates.dependents import unblock_dependents
-from django_pgjobs.store.children import request_cancellation
+from django_pgjobs.store.children import check_children, request_cancellation
 from django_pgjobs.store.finish import Success, complete_jobs
 from django_pgjobs.store.gates.dependencies import gates_of
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
+from tests.factories import pending_job
 from tests.store import calls
 from tests.store.rows import OTHER
 
@@ -125,3 +126,34 @@ def test_a_debounced_job_has_a_position_only_in_a_group(declare, connection, gro
 
     assert sent.count("assign_positions") == positions
     assert connection.execute("SELECT FROM job_places WHERE gate ^@ 'group'").rowcount == positions
+
+
+@pytest.mark.parametrize("has_finished", [False, True])
+def test_a_throttled_duplicate_of_an_ordinary_job_only_finds_it(declare, has_finished):
+    @declare(unique_by=[], unique_for="1h")
+    def remind() -> None:
+        pass
+
+    holder = remind.enqueue()
+    if has_finished:
+        run_jobs()
+
+    with statements() as sent:
+        duplicate = remind.enqueue()
+
+    assert duplicate.id == holder.id
+    assert sent == (["take_keys", "find_successes"] if has_finished else ["take_keys"])
+
+
+def test_a_throttled_duplicate_spares_a_child_with_a_former_name(declare):
+    @declare(former_names=["tests.nudge"], unique_by=[], unique_for="1h")
+    def remind() -> None:
+        pass
+
+    child = pending_job(job_name="tests.nudge", idempotency_key="k", meta={"workflows": ["1"]})
+
+    duplicate = remind.using(idempotency_key="k").enqueue()
+    request_cancellation(django_connection, [1], token="t", tenants=None)
+
+    assert duplicate.id == child.id
+    assert check_children(django_connection, [child.id]) == {}

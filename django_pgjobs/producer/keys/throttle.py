@@ -15,7 +15,7 @@ from ...store.keys import KeyHolder, find_successes, keep_keys, take_keys
 from ..enqueue_requests import EnqueueRequest, at_position, jobs_of, unresolved
 from ..guards.skipped_runs import warn_if_run_skipped
 from ..handles.enqueued import EnqueuedJob
-from ..inserting import insert_or_find
+from ..inserting import insert_or_find, rely_on_existing
 from .former_names import resolve_renamed
 from .key_order import ContendedKeyError, in_key_order
 from .succession import disown_cancelled
@@ -33,7 +33,9 @@ def enqueue_throttled(connection: BaseDatabaseWrapper, requests: Sequence[Enqueu
     Needs an open transaction. The requests' keys must be distinct.
     """
     resolve_renamed(connection, requests)
+    renamed = [request for request in requests if request.result is not None]
     in_key_order(connection, unresolved(requests), partial(_write, released=[RESERVED]))
+    rely_on_existing(connection, renamed)
 
 
 def _write(
@@ -46,6 +48,10 @@ def _write(
         if holder.job_id is not None:
             request = at_position(requests, holder.position)
             request.result = EnqueuedJob(holder.job_id, request.job.job_name, created=False)
+    held_by_children = [
+        at_position(requests, holder.position) for holder in holders if holder.is_child
+    ]
+    rely_on_existing(connection, held_by_children)
     for request in unresolved(requests):
         if request.job.is_reservation:
             request.result = EnqueuedJob(RESERVED, request.job.job_name, created=False)
@@ -59,8 +65,8 @@ def _take_keys(
 ) -> Sequence[KeyHolder]:
     """Take the free keys. Add the holders that no longer count to ``released``, for a retry."""
     holders = take_keys(connection, jobs, released=released)
-    ids = [holder.job_id for holder in holders if holder.job_id]
-    if disowned := disown_cancelled(connection, ids, may_wait=len(jobs) == 1):
+    child_ids = [holder.job_id for holder in holders if holder.job_id and holder.is_child]
+    if disowned := disown_cancelled(connection, child_ids, may_wait=len(jobs) == 1):
         if len(jobs) > 1:
             raise ContendedKeyError
         holders = take_keys(connection, jobs, released=released + disowned)

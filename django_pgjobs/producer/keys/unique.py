@@ -170,7 +170,8 @@ def write_by_policy(connection: BaseDatabaseWrapper, requests: Sequence[EnqueueR
     enqueue_throttled(connection, throttled)
     enqueue_debounced(connection, debounced)
 
-    rely_on_existing(connection, [request for request in distinct if request.job.key_policy])
+    replacing = [request for request in plain_or_replacing if request.job.key_policy]
+    rely_on_existing(connection, replacing + debounced)
     _share_results(merged)
     warn_if_kept(connection, requests)
 
