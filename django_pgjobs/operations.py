@@ -233,7 +233,10 @@ def enqueue(
     user: Actor = None,
     **options: Any,
 ) -> EnqueuedJob:
-    """Enqueue a job with the ``options`` of ``using()``. The current tenant does not apply."""
+    """Enqueue a job with the ``options`` of ``using()``.
+
+    The current tenant applies only if you pass ``tenant=None``.
+    """
     given = {} if arguments is None else arguments
     return enqueueing.enqueue_job(user, job, given, reason=reason, **options)
 

@@ -237,3 +237,13 @@ def test_an_earlier_release_can_load_pickled_options():
     request = noop.using(tenant=ORG)
 
     assert b"HashedTenant" not in pickle.dumps([request.options, request.prepare()])
+
+
+def test_an_operation_gets_the_current_tenant_only_with_none(settings):
+    settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current"}
+
+    call_command("pgjobs_enqueue", noop.name)
+
+    assert ActiveJob.objects.get().tenant_id == 0
+    assert operations.enqueue(noop).tenant is None
+    assert operations.enqueue(noop, tenant=None).tenant == ORG

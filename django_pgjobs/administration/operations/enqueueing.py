@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from types import EllipsisType
 from typing import Any, Final
 
 from django.db import transaction
@@ -15,6 +16,7 @@ from ...parsing.tenants import keyed_tenant
 from ...producer.handles.enqueued import EnqueuedJob
 from ...producer.jobs import arguments_by_name, enqueue
 from ...producer.options import EnqueueOptions
+from ...producer.tenants import default_tenant
 from ...shards import on_shard, shard_for
 from ..access.actors import Actor, require
 from ..access.audit import record
@@ -30,13 +32,13 @@ def enqueue_job(
     name: JobOrName,
     arguments: Mapping[str, Any],
     *,
-    tenant: int | None = None,
+    tenant: int | EllipsisType | None = ...,
     reason: str = "",
     **options: Any,
 ) -> EnqueuedJob:
     """Enqueue a registered job. ``options`` are those of ``using()``.
 
-    The tenant is never the operator's current one. The audit log doesn't get the arguments.
+    The current tenant applies only with ``tenant=None``. The audit log doesn't get the arguments.
 
     Raises:
         PermissionRequired: the actor may not enqueue jobs.
@@ -46,10 +48,10 @@ def enqueue_job(
     require(actor, ENQUEUE_JOB)
     check_reason(reason)
     definition = load_job(name)
-    tenant = _declared_tenant(definition, arguments) if tenant is None else keyed_tenant(tenant)
-    if not is_own(actor, tenant):
-        raise OperationError(f"You don't have access to tenant {tenant}.")
     try:
+        tenant = _tenant_of(definition, tenant, arguments)
+        if not is_own(actor, tenant):
+            raise OperationError(f"You don't have access to tenant {tenant}.")
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
         shard = shard_for(tenant=tenant, queue=queue)
         with on_shard(shard), transaction.atomic(using=shard):
@@ -71,11 +73,13 @@ def enqueue_job(
     return made
 
 
-def _declared_tenant(definition: JobDefinition, arguments: Mapping[str, Any]) -> int:
-    if definition.tenant_by is None:
-        return 0
-    try:
+def _tenant_of(
+    definition: JobDefinition, given: int | EllipsisType | None, arguments: Mapping[str, Any]
+) -> int:
+    if given is not None and given is not ...:
+        tenant: int = keyed_tenant(given)
+        return tenant
+    if definition.tenant_by is not None:
         bound = definition.bind((), arguments_by_name(definition.name, arguments))
         return tenant_of_arguments(definition, bound)
-    except EnqueueError as error:
-        raise OperationError(str(error)) from error
+    return default_tenant() if given is None else 0
