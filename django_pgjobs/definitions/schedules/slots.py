@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Protocol
 from zoneinfo import ZoneInfo
 
+from ...adapters.pickles import unpickled_with_defaults
 from ...schema.job_columns import DECLARED, fields_of
 from ...store.schedules import Firing
 from ..arguments.dict_order import KEY_ORDER, order_of
@@ -31,6 +32,7 @@ class Defaults:
     max_attempts: int
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduledSlot:
     """The scheduled time for which a schedule enqueued a job.

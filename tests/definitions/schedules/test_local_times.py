@@ -114,3 +114,13 @@ def test_a_slot_keeps_its_zone_as_an_argument(db, declare):
     part.enqueue(ScheduledSlot(schedule="report", at=at, timezone_name=BERLIN))
 
     assert run_jobs()[0].result == 2026
+
+
+@pytest.mark.parametrize(("known_fields", "zone"), [(4, None), (None, BERLIN)])
+def test_a_slot_is_loaded_from_the_pickle_of_any_release(known_fields, zone):
+    slot = ScheduledSlot(schedule="report", at=None, timezone_name=BERLIN)
+    loaded = object.__new__(ScheduledSlot)
+
+    loaded.__setstate__(slot.__getstate__()[:known_fields])
+
+    assert (loaded, loaded.timezone_name) == (slot, zone)
