@@ -7,11 +7,7 @@ of any release carry it into the history, and it is moved, erased and deleted wi
 from __future__ import annotations
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 from time import monotonic
-
-from django.core.exceptions import SynchronousOnlyOperation
-from django.db import connections
 
 from ...conf import get_settings
 from ...exceptions import TenantKeyUnknown
@@ -22,6 +18,7 @@ from ...parsing.tenants import (
     may_be_hash,
     with_stored_key,
 )
+from ...store.connections.blocking import read_blocking
 from ..arguments.payloads import encode
 from .model import find_keys, find_name_source, is_model
 
@@ -56,13 +53,7 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
         return tenant.key
     if not may_be_hash(tenant_id):
         return tenant_id or None
-    try:
-        key = _ask_model(tenant_id)
-    except SynchronousOnlyOperation:
-        with ThreadPoolExecutor(1) as thread:
-            answer = thread.submit(_ask_model, tenant_id)
-            thread.submit(connections.close_all)
-        key = answer.result()
+    key = read_blocking(lambda: _ask_model(tenant_id))
     if key is None:
         raise TenantKeyUnknown(
             f"The key of tenant {tenant_id} is unknown: that id may be the hash of a UUID or a "

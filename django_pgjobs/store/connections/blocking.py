@@ -1,0 +1,28 @@
+"""Run a rare query for a property, which async code can't await."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+from django.core.exceptions import SynchronousOnlyOperation
+from django.db import connections
+
+T = TypeVar("T")
+
+
+def read_blocking(read: Callable[[], T]) -> T:
+    """Call ``read``. An event loop is blocked while another thread and connection do so."""
+    try:
+        return read()
+    except SynchronousOnlyOperation:
+        with ThreadPoolExecutor(max_workers=1) as thread:
+            return thread.submit(_read_and_disconnect, read).result()
+
+
+def _read_and_disconnect(read: Callable[[], T]) -> T:
+    try:
+        return read()
+    finally:
+        connections.close_all()
