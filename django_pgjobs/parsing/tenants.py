@@ -28,10 +28,12 @@ _UNSTORABLE: Final = r"[\x00\ud800-\udfff]"
 class HashedTenant(int):
     """A tenant's id that remembers the key from which it was hashed, until that is stored.
 
+    ``key`` is None for a stored id that may be a hash, so that it isn't taken for an integer key.
+
     Don't test it with ``in range(…)``, which compares a subclass of int with every member.
     """
 
-    key: str | UUID
+    key: str | UUID | None = None
 
     @classmethod
     def of(cls, key: str | UUID) -> Self:
@@ -85,8 +87,13 @@ def may_be_hash(tenant: object) -> bool:
 
 
 def stored_key(tenant: int | None) -> str | None:
-    """Return a tenant's key with its type, as in "text:acme". None if there is none to store."""
+    """Return a tenant's key with its type, as in "text:acme". None if there is none to store.
+
+    An integer is stored only if it could be taken for a hash, and has no prefix.
+    """
     if not isinstance(tenant, HashedTenant):
+        return str(tenant) if may_be_hash(tenant) else None
+    if tenant.key is None:
         return None
     if isinstance(tenant.key, UUID):
         return f"uuid:{tenant.key}"
@@ -95,18 +102,24 @@ def stored_key(tenant: int | None) -> str | None:
 
 def with_stored_key(tenant_id: int, stored: object) -> int:
     """Reverse ``stored_key``. Another tenant's key, as after an edit of the row, is ignored."""
-    if not isinstance(stored, str):
+    if stored == str(tenant_id):
         return tenant_id
-    kind, _, text = stored.partition(":")
+    kind, _, text = str(stored).partition(":")
     if not text or tenant_number(text) != tenant_id:
-        return tenant_id
+        return without_key(tenant_id)
     is_uuid = kind == "uuid" and re.fullmatch(UUID_TEXT, text)
     return HashedTenant.of(UUID(text) if is_uuid else text)
 
 
+def without_key(tenant_id: int) -> int:
+    """Mark an id that was looked up, not passed, so that a hash is never stored as its own key."""
+    return HashedTenant(tenant_id) if may_be_hash(tenant_id) else tenant_id
+
+
 def with_entered_key(tenant_id: int, text: str) -> int:
-    """Give an id its key, if the text that it was read from is its UUID."""
-    return with_stored_key(tenant_id, f"uuid:{text.strip().lower()}")
+    """Give an id its key, if the text that it was read from is its number or its UUID."""
+    text = text.strip().lower()
+    return with_stored_key(tenant_id, text if text.isdigit() else f"uuid:{text}")
 
 
 def tenant_problems(tenant: object) -> list[str]:

@@ -18,7 +18,7 @@ from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.keys import meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..parsing.tenants import HashedTenant, stored_key
+from ..parsing.tenants import SMALLEST_HASH, HashedTenant, stored_key
 from ..schema.job_columns import DECLARED, fields_of
 from ..shards import on_shard
 from ..store.enqueue import (
@@ -99,7 +99,7 @@ def new_job(
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
-    if type(tenant) is HashedTenant:
+    if tenant >= SMALLEST_HASH or type(tenant) is HashedTenant:
         job.meta = meta_with_key(job.meta, stored_key(tenant))
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offloaded(job.payload, definition)

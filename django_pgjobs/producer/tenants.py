@@ -20,7 +20,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.arguments import tenant_of_arguments
 from ..definitions.tenancy.keys import key_in, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..parsing.tenants import SMALLEST_HASH, with_stored_key
+from ..parsing.tenants import SMALLEST_HASH, HashedTenant, with_stored_key
 from ..store.enqueue import NewJob
 from .options import current_tenant
 
@@ -39,7 +39,9 @@ def choose_tenant(
         tenant = tenant_of_arguments(definition, arguments)
     else:
         tenant = default_tenant()
-    if tenant >= SMALLEST_HASH and (parent := running_job()):
+    if tenant < SMALLEST_HASH or isinstance(tenant, HashedTenant):
+        return tenant
+    if (parent := running_job()) and parent.tenant_id == tenant:
         # The id may be inherited, or passed as using(tenant=context.tenant_id).
         return with_stored_key(tenant, key_in(parent._meta))
     return tenant

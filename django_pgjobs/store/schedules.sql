@@ -271,6 +271,8 @@ SET tenant_key = %(key)s::text
 WHERE cron_schedules.name = %(name)s::text
     AND cron_schedules.tenant_id = %(tenant_id)s::bigint
     AND cron_schedules.tenant_key IS DISTINCT FROM %(key)s::text
+    -- An update that names the tenant by its hash keeps the key.
+    AND (cron_schedules.tenant_key IS NULL OR %(key)s::text <> cron_schedules.tenant_id::text)
 
 
 -- schedules/erase_tenant_keys: remove some tenants' keys from their schedules, which go on firing.

@@ -8,6 +8,7 @@ from uuid import UUID
 import pytest
 from asgiref.sync import async_to_sync
 from django.contrib.sessions.models import Session
+from django.core import serializers
 from django.core.management import call_command
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
@@ -41,6 +42,7 @@ from tests.security.roles import create_role
 pytestmark = pytest.mark.django_db
 
 ORG = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")
+SNOWFLAKE = 2**60
 
 
 def current():
@@ -64,7 +66,14 @@ def fire(name="daily"):
 @pytest.mark.quick
 @pytest.mark.parametrize(
     ("given", "key"),
-    [(ORG, ORG), (Session(pk="a:b"), "a:b"), (Session(pk=str(ORG)), str(ORG)), (7, 7), (0, None)],
+    [
+        (ORG, ORG),
+        (Session(pk="a:b"), "a:b"),
+        (Session(pk=str(ORG)), str(ORG)),
+        (7, 7),
+        (SNOWFLAKE, SNOWFLAKE),
+        (0, None),
+    ],
 )
 def test_the_context_and_the_handle_return_the_key(whose, given, key):
     job = whose.using(tenant=given).using(priority=1).enqueue()
@@ -77,15 +86,16 @@ def test_the_context_and_the_handle_return_the_key(whose, given, key):
     assert type(job.tenant_id) is int
 
 
-def test_a_key_takes_no_statement_and_an_integer_no_space():
+def test_a_key_takes_no_statement_and_a_small_integer_no_space():
     with CaptureQueriesContext(connection) as queries:
         noop.using(tenant=ORG).enqueue()
 
     assert len(queries) == 1
-    assert noop.using(tenant=2**62).prepare().row.meta == noop.prepare().row.meta
+    assert noop.using(tenant=10**12 - 1).prepare().row.meta == noop.prepare().row.meta
 
 
-def test_children_hooks_and_callbacks_have_the_key(declare, whose, settings):
+@pytest.mark.parametrize("key", [ORG, SNOWFLAKE])
+def test_children_hooks_and_callbacks_have_the_key(declare, whose, settings, key):
     settings.PGJOBS = {"INHERIT_TENANT": True}
 
     @declare(name="parent", on_failure=whose)
@@ -95,11 +105,11 @@ def test_children_hooks_and_callbacks_have_the_key(declare, whose, settings):
         whose.using(tenant=8).enqueue()
         raise Cancel
 
-    enqueue_batch([parent.using(tenant=ORG).prepare()], always=whose.prepare())
+    enqueue_batch([parent.using(tenant=key).prepare()], always=whose.prepare())
 
     results = [run.result for run in run_jobs()]
 
-    assert (results.count(ORG), results.count(8)) == (4, 1)
+    assert (results.count(key), results.count(8)) == (4, 1)
 
 
 def test_bulk_inserts_redrives_clones_and_commands_keep_the_key(settings):
@@ -178,7 +188,7 @@ def test_a_producer_reads_finished_jobs(monkeypatch, has_old_grants):
 def test_neither_a_hash_nor_another_tenants_key_is_returned():
     edited = noop.using(tenant=ORG).enqueue()
     ActiveJob.objects.update(tenant_id=UUID(int=2))
-    keyless = noop.using(tenant=tenant_number(ORG)).enqueue()
+    keyless = operations.clone(edited.id)
     unstorable = noop.using(tenant=Session(pk="a\x00")).enqueue()
 
     for job in (edited, keyless, unstorable):
@@ -205,7 +215,7 @@ def test_the_tenant_model_knows_missing_keys_even_in_async_code(settings):
 def test_a_model_with_integer_keys_shows_that_a_large_id_is_no_hash(settings):
     settings.PGJOBS = {"TENANT_NAMES": "auth.Group"}
 
-    assert noop.using(tenant=2**62).enqueue().tenant == 2**62
+    assert JobContext(id=1, name="old", tenant_id=SNOWFLAKE).tenant == SNOWFLAKE
 
 
 @pytest.mark.parametrize(
@@ -247,3 +257,51 @@ def test_an_operation_gets_the_current_tenant_only_with_none(settings):
     assert ActiveJob.objects.get().tenant_id == 0
     assert operations.enqueue(noop).tenant is None
     assert operations.enqueue(noop, tenant=None).tenant == ORG
+
+
+def test_a_large_integer_is_kept_on_every_path():
+    operations.clone(noop.using(tenant=SNOWFLAKE).enqueue().id)
+    call_command("pgjobs_enqueue", noop.name, "--tenant", str(SNOWFLAKE))
+    operations.put_schedule(noop, name="put", cron="@daily", tenant=SNOWFLAKE)
+    CronSchedule.objects.create(
+        name="saved", job_name=noop.name, cron_expression="@daily", tenant_id=SNOWFLAKE
+    )
+    fire("put")
+    fire("saved")
+
+    assert [get_job(row.pk).tenant for row in ActiveJob.objects.all()] == [SNOWFLAKE] * 5
+
+
+def test_the_child_of_a_job_without_a_key_does_not_return_the_hash(declare):
+    @declare
+    def parent(context: JobContext):
+        return noop.using(tenant=context.tenant_id).enqueue().id
+
+    parent.using(tenant=ORG).enqueue()
+    ActiveJob.objects.update(meta=None)
+
+    child = get_job(run_jobs()[0].result)
+
+    with pytest.raises(TenantKeyUnknown):
+        _ = child.tenant
+
+
+def test_the_tenant_model_knows_the_key_of_a_hash_that_was_passed(settings):
+    settings.PGJOBS = {"TENANT_NAMES": "sessions.Session"}
+    Session.objects.create(pk="globex", expire_date=timezone.now())
+
+    assert noop.using(tenant=tenant_number("globex")).enqueue().tenant == "globex"
+
+
+def test_a_schedule_does_not_take_its_hash_for_its_key():
+    row = operations.put_schedule(noop, name="daily", cron="@daily", tenant=ORG)
+    operations.put_schedule(noop, name="daily", cron="@hourly", tenant=row.tenant_id)
+    assert fire().tenant == ORG
+
+    (fixture,) = serializers.deserialize("json", serializers.serialize("json", [row]))
+    row.delete()
+    fixture.save()
+    CronSchedule.objects.get(name="daily").save()
+
+    with pytest.raises(TenantKeyUnknown):
+        _ = fire().tenant

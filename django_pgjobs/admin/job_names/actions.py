@@ -21,7 +21,7 @@ from ...definitions.definition import MAX_NAME_BYTES, is_text
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
-from ...parsing.tenants import with_entered_key
+from ...parsing.tenants import with_entered_key, without_key
 from ...shards import on_shard
 from ..common.base import LinkedAdmin, reason_field
 from ..common.fields import TenantField
@@ -159,7 +159,7 @@ class _Enqueue(Confirmation[ArgumentsForm]):
         if "tenant" in options:
             options["tenant"] = with_entered_key(options["tenant"], form["tenant"].data)
         elif len(own) == 1 and job.tenant_by is None:
-            (options["tenant"],) = own
+            options["tenant"] = without_key(*own)
         note = describe_input(job, values, options.get("at"))
         past = list(warn_of_start(options.get("at")))
         # A warning after the job has run is too late. Scripts don't post this field.

@@ -16,6 +16,7 @@ from ...conf import get_connection
 from ...definitions.definition import JobDefinition
 from ...exceptions import EnqueueError
 from ...models import ActiveJob, CompletedJob
+from ...parsing.tenants import without_key
 from ...producer.enqueueing import new_job
 from ...producer.inserting import insert_jobs
 from ...producer.options import EnqueueOptions
@@ -67,7 +68,9 @@ def _lock(jobs: QuerySet[Any]) -> list[Any]:
 def _enqueue_hooks(tasks: list[ActiveJob | CompletedJob]) -> None:
     hook = _Hook(name=SETTLE, function=_not_here, queue=SETTLE_QUEUE)
     jobs = [
-        new_job(hook, EnqueueOptions().changed(tenant=task.tenant_id), {"outline": _encode(task)})
+        new_job(
+            hook, EnqueueOptions(tenant=without_key(task.tenant_id)), {"outline": _encode(task)}
+        )
         for task in tasks
         if task.status != JobStatus.COMPLETED
     ]

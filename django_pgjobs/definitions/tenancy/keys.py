@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from time import monotonic
+from typing import Any
 
 from ...conf import get_settings
 from ...exceptions import TenantKeyUnknown
@@ -49,11 +50,16 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
         TenantKeyUnknown: the id may be a hash, and neither the job nor the model has its key.
     """
     tenant = with_stored_key(tenant_id, stored)
-    if isinstance(tenant, HashedTenant):
+    if isinstance(tenant, HashedTenant) and tenant.key is not None:
         return tenant.key
     if not may_be_hash(tenant_id):
         return tenant_id or None
-    key = read_blocking(lambda: _ask_model(tenant_id))
+    key: TenantKey | None = None
+    # The model comes first, because the number that was passed may be from tenant_number().
+    if (model := _tenant_model()) is not None:
+        key = read_blocking(lambda: find_keys(model, [tenant_id], now=monotonic())).get(tenant_id)
+    elif not isinstance(tenant, HashedTenant):
+        key = tenant_id
     if key is None:
         raise TenantKeyUnknown(
             f"The key of tenant {tenant_id} is unknown: that id may be the hash of a UUID or a "
@@ -63,8 +69,8 @@ def key_of_tenant(tenant_id: int, stored: str | None) -> TenantKey | None:
     return key
 
 
-def _ask_model(tenant_id: int) -> TenantKey | None:
+def _tenant_model() -> Any:
     path = get_settings().tenant_names
     if path is None or not is_model(source := find_name_source(path)):
         return None
-    return find_keys(source, [tenant_id], now=monotonic()).get(tenant_id)
+    return source

@@ -21,8 +21,13 @@ def keep_schedule_key(alias: str, name: str, tenant: int) -> None:
         set_tenant_key(connection, name=name, tenant_id=int(tenant), key=stored)
 
 
-def keep_key_on_save(*, instance: Any, using: str, **kwargs: Any) -> None:
+def keep_key_on_save(
+    *, instance: Any, using: str, created: bool, raw: bool, **kwargs: Any
+) -> None:
     """Store the key that was assigned to a schedule's ``tenant_id``. Receives ``post_save``."""
     tenant = getattr(instance, "_hashed_tenant", None)
     if tenant is not None and tenant == instance.tenant_id:
         keep_schedule_key(using, instance.name, tenant)
+    elif created and not raw:
+        # The id in a fixture or in an existing row may be a hash.
+        keep_schedule_key(using, instance.name, instance.tenant_id)

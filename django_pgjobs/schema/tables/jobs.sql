@@ -5,6 +5,7 @@
 -- | Keys | Meaning |
 -- |---|---|
 -- | `data`, `language` | The project's metadata, and the language of the enqueue. |
+-- | `tenant_key` | What `tenant_id` stands for: `uuid:…`, `text:…`, or the digits of an integer as large as a hash. |
 -- | `key_order` | The order of dict keys in `payload`. |
 -- | `shared_key`, `key_gate`, `former_gates` | A key that isn't in the unique index, its gate, and its gates under former job names. |
 -- | `former_key` | The key that the job had until it was superseded. |
