@@ -16,9 +16,9 @@ from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
-from ..definitions.tenancy.keys import meta_with_key
+from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
-from ..parsing.tenants import SMALLEST_HASH, HashedTenant, stored_key
+from ..parsing.tenants import SMALLEST_HASH, HashedTenant
 from ..schema.job_columns import DECLARED, fields_of
 from ..shards import on_shard
 from ..store.enqueue import (
@@ -100,7 +100,7 @@ def new_job(
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
     if tenant >= SMALLEST_HASH or type(tenant) is HashedTenant:
-        job.meta = meta_with_key(job.meta, stored_key(tenant))
+        job.meta = meta_with_key(job.meta, key_to_store(tenant, definition))
     if conf.payload_storage is not None and not definition.large_payload:
         job.payload = _offloaded(job.payload, definition)
     has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()

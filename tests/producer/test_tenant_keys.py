@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+from base64 import urlsafe_b64encode
 from uuid import UUID
 
 import pytest
@@ -305,3 +306,31 @@ def test_a_schedule_does_not_take_its_hash_for_its_key():
 
     with pytest.raises(TenantKeyUnknown):
         _ = fire().tenant
+
+
+@pytest.mark.parametrize(
+    ("options", "by_default", "is_stored"),
+    [
+        ({"encrypt": "email"}, False, False),
+        ({}, True, False),
+        ({"encrypt": False}, True, True),
+        ({"tenant_by": "email"}, True, True),
+    ],
+)
+def test_an_encrypted_job_hides_a_text_key(declare, settings, options, by_default, is_stored):
+    secret = urlsafe_b64encode(bytes(range(32))).decode()
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [secret], "ENCRYPT": by_default}
+    ann = Session(pk="ann@example.org")
+
+    @declare(**options)
+    def greet(email):
+        return email
+
+    greet.using(tenant=ann).enqueue(ann.pk)
+    operations.put_schedule(
+        greet, name="daily", cron="@daily", tenant=ann, arguments={"email": ann.pk}
+    )
+    fire()
+
+    assert [ann.pk in str(row.meta) for row in ActiveJob.objects.all()] == [is_stored] * 2
+    assert greet.using(tenant=ORG).enqueue(ann.pk).tenant == ORG

@@ -208,7 +208,7 @@ class _Synchronization:
 
     def _keep_tenant_key(self, schedule: Schedule) -> None:
         if self._writes:
-            keep_schedule_key(self._alias, *schedule.key)
+            keep_schedule_key(self._alias, *schedule.key, schedule.job_name)
 
     def _remove(self, row: CronSchedule) -> None:
         self.undeclared.append(row)

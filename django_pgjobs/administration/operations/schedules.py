@@ -222,7 +222,7 @@ def put_schedule(
             raise OperationError(
                 f"Schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
             )
-        keep_schedule_key(get_settings().database, *schedule.key)
+        keep_schedule_key(get_settings().database, *schedule.key, schedule.job_name)
         changed = changed_columns(row, columns)
         if not is_new and changed:
             CronSchedule.objects.filter(pk=row.pk).update(**columns_to_update(written, changed))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ...conf import get_settings
 from ...exceptions import TenantKeyUnknown
@@ -17,11 +17,32 @@ from ...parsing.tenants import (
     HashedTenant,
     TenantKey,
     may_be_hash,
+    stored_key,
     with_stored_key,
 )
 from ...store.connections.blocking import read_blocking
 from ..arguments.payloads import encode
 from .model import find_keys, find_name_source, is_model
+
+if TYPE_CHECKING:
+    from ..definition import JobDefinition
+
+
+def key_to_store(tenant: int, job: JobDefinition | None) -> str | None:
+    """Return the key for a job or its schedule. ``job`` is None in a process without its code.
+
+    A string may be personal, such as an email address, so it isn't stored beside encrypted
+    arguments. Declaring ``tenant_by`` makes it readable.
+    """
+    is_text = isinstance(tenant, HashedTenant) and isinstance(tenant.key, str)
+    return None if is_text and _hides_text_key(job) else stored_key(tenant)
+
+
+def _hides_text_key(job: JobDefinition | None) -> bool:
+    if job is None:
+        return bool(get_settings().encryption_keys)
+    encrypts = get_settings().encrypt if job.encrypt is None else job.encrypt
+    return bool(encrypts) and job.tenant_by is None
 
 
 def key_in(meta: str | None) -> str | None:

@@ -12,12 +12,17 @@ from django.db import connections
 
 from ...parsing.tenants import stored_key
 from ...store.schedules import may_set_tenant_key, set_tenant_key
+from ..registry import registry
+from .keys import key_to_store
 
 
-def keep_schedule_key(alias: str, name: str, tenant: int) -> None:
+def keep_schedule_key(alias: str, name: str, tenant: int, job_name: str) -> None:
     """Store a tenant's key with its schedule, which passes it on to its jobs."""
+    if stored_key(tenant) is None:
+        return
     connection = connections[alias]
-    if (stored := stored_key(tenant)) and may_set_tenant_key(connection):
+    stored = key_to_store(tenant, registry.find(job_name))
+    if stored and may_set_tenant_key(connection):
         set_tenant_key(connection, name=name, tenant_id=int(tenant), key=stored)
 
 
@@ -27,7 +32,7 @@ def keep_key_on_save(
     """Store the key that was assigned to a schedule's ``tenant_id``. Receives ``post_save``."""
     tenant = getattr(instance, "_hashed_tenant", None)
     if tenant is not None and tenant == instance.tenant_id:
-        keep_schedule_key(using, instance.name, tenant)
+        keep_schedule_key(using, instance.name, tenant, instance.job_name)
     elif created and not raw:
         # The id in a fixture or in an existing row may be a hash.
-        keep_schedule_key(using, instance.name, instance.tenant_id)
+        keep_schedule_key(using, instance.name, instance.tenant_id, instance.job_name)
