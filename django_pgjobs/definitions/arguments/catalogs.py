@@ -13,7 +13,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, EnumType
 from functools import lru_cache
-from types import NoneType, SimpleNamespace, UnionType
+from types import GenericAlias, NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
@@ -63,10 +63,31 @@ def unwrapped(annotation: Any) -> Any:
     """Return the type behind Annotated, a NewType or the alias of a type statement."""
     if get_origin(annotation) in (Annotated, Final, typing.Required, typing.NotRequired):
         return unwrapped(get_args(annotation)[0])
-    for link in ("__supertype__", "__value__"):
-        if not isinstance(annotation, type) and hasattr(annotation, link):
-            return unwrapped(getattr(annotation, link))
+    if isinstance(annotation, type):
+        return annotation
+    if hasattr(annotation, "__supertype__"):
+        return unwrapped(annotation.__supertype__)
+    # By name, because typing_extensions has its own class.
+    if type(get_origin(annotation) or annotation).__name__ == "TypeAliasType":
+        return unwrapped(_expand_alias(annotation))
     return annotation
+
+
+def _expand_alias(alias: Any) -> Any:
+    """Return the value of a type statement, with the classes that are given as its arguments."""
+    arguments = get_args(alias)
+    try:
+        value = alias.__value__
+    except Exception:
+        # It is evaluated only now, and may use a name that is imported for type checking.
+        return GenericAlias(_Unresolved, arguments)
+    if classes_in(alias):
+        given = dict(zip(alias.__type_params__, arguments, strict=False))
+        with suppress(AttributeError, TypeError):
+            if isinstance(value, typing.TypeVar):
+                return given.get(value, value)
+            return value[tuple(given.get(variable, variable) for variable in value.__parameters__)]
+    return value
 
 
 def is_union(annotation: Any) -> bool:
