@@ -105,7 +105,7 @@ def _to_typed(
         notes[FINGERPRINT] = fingerprint(value)
     data = from_json(stored).data
     closest = None
-    where = find_change(value, built)
+    where = _locate_change(value, built)
     reason = "Keep data in fields of the annotated types, and the rest in cached properties."
     only_inputs = is_tolerated and not is_result
     ways = _ways_to_store(value, built, catalog, keeps_equal=is_tolerated, only_inputs=only_inputs)
@@ -114,7 +114,7 @@ def _to_typed(
             typed = Typed(data, notes | additions)
             if additions:
                 copy = _rebuild(from_json(to_json(typed, (name,))), annotation)
-                where = find_change(value, copy)
+                where = _locate_change(value, copy)
             if where is None:
                 return typed
             if is_tolerated:
@@ -127,6 +127,14 @@ def _to_typed(
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)
     return closest or Typed(data, notes)
+
+
+def _locate_change(sent: Any, arrived: Any) -> str | None:
+    try:
+        return find_change(sent, arrived)
+    except RecursionError:
+        # What a constructor derives, such as a graph, may be far deeper than the data.
+        return ""
 
 
 def _build_copy(name: str, value: Any, stored: Any, annotation: Any) -> tuple[Any, dict[str, Any]]:

@@ -12,6 +12,7 @@ import pytest
 from django_pgjobs import operations
 from django_pgjobs.admin.jobs.clone_form import CloneForm
 from django_pgjobs.definitions.arguments import encryption
+from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.operations import Person
 from django_pgjobs.testing import run_jobs
@@ -174,3 +175,25 @@ def test_a_class_that_looks_up_unknown_attributes(annotated, seen, is_exact):
     run_jobs()
 
     assert seen[0].total == 1
+
+
+@dataclass
+class Route:
+    stops: int
+
+    def __post_init__(self):
+        self.path = None
+        for stop in range(self.stops):
+            self.path = [stop, self.path]
+
+
+def test_a_deep_attribute_is_left_to_the_constructor(annotated, seen, inexact):
+    annotated(Route).enqueue(Route(2000))
+    run_jobs()
+
+    assert seen[0].path[0] == 1999
+
+
+def test_exact_types_refuse_an_attribute_that_is_too_deep_to_compare(annotated, exact):
+    with pytest.raises(InvalidPayload):
+        annotated(Route).enqueue(Route(2000))
