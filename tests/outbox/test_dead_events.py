@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from django.urls import reverse
 
+from django_pgjobs.administration.bulk import requests, work_on
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import UnsuccessfulFilter
@@ -40,6 +41,40 @@ def test_the_button_redrives_only_the_events_that_its_problem_counts(admin_clien
 
     assert confirmation["seen"].count == len(counted[error])
     assert set(ActiveJob.objects.values_list("pk", flat=True)) == counted[error]
+
+
+@pytest.mark.parametrize("fields", [{"fault": "site"}, {"error_classes": "a.Down"}])
+def test_a_redrive_by_newer_fields_lists_its_jobs_for_older_releases(db, fields):
+    own = died_of_age()
+    died_of_age("a.Gone", CUSTOMERS)
+    wanted = UnsuccessfulFilter(**fields)
+
+    action = requests.ask(None, "redrive", wanted, total=1)
+    work_on(action.pk)
+
+    action.refresh_from_db()
+    assert action.wanted == {"filter": "chosen", "ids": [own]}
+    assert requests.filter_of(action) == wanted
+    assert ActiveJob.objects.get().pk == own
+
+
+@pytest.mark.parametrize(
+    ("act", "fields", "jobs"),
+    [
+        ("redrive", {"fingerprint": EXPIRED}, 1),
+        ("redrive", {"fault": "site"}, 11),
+        # By id, it would also purge a job that has been redriven since.
+        ("purge", {"fault": "site"}, 1),
+    ],
+)
+def test_other_actions_store_their_filter(db, monkeypatch, act, fields, jobs):
+    monkeypatch.setattr("django_pgjobs.administration.filters.EXAMINED_AT_MOST", 1)
+    for _ in range(jobs):
+        died_of_age()
+
+    action = requests.ask(None, act, UnsuccessfulFilter(**fields), total=jobs)
+
+    assert action.wanted == {"filter": "unsuccessful", "status": "dead", **fields}
 
 
 @pytest.mark.parametrize(("name", "value"), [("fault", "theirs"), ("error_classes", "")])

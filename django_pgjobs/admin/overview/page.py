@@ -13,7 +13,7 @@ from django.utils.translation import gettext as _
 
 from ...administration.access.actors import Actor, may
 from ...administration.access.tenants import tenants_of, within
-from ...administration.bulk.requests import from_json
+from ...administration.bulk.requests import filter_of
 from ...administration.filters import UnsuccessfulFilter
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_connection, get_settings
@@ -321,7 +321,8 @@ class Redrive:
 
     def covers(self, problem: Problem) -> bool:
         """Return whether it is certain to reach all the dead jobs of a problem."""
-        wanted, asked_at = from_json(self.action.wanted), aware(self.action.asked_at)
+        wanted = filter_of(self.action)
+        asked_at = aware(self.action.asked_at)
         if not problem.advice or problem.age is None or problem.last_age is None:
             return False
         return (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict
 from datetime import datetime
+from itertools import islice
 from typing import Any, Final
 
 from django.db import transaction
@@ -20,7 +21,14 @@ from ..access.actors import Actor, name_of, require
 from ..access.audit import record
 from ..access.tenants import tenants_of
 from ..all_shards import on_all_shards, shard_of_row
-from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ..filters import (
+    ChosenJobs,
+    JobFilter,
+    UnfinishedFilter,
+    UnsuccessfulFilter,
+    may_continue,
+    search,
+)
 from ..operations.reasons import check_reason
 from .kinds import KINDS
 from .pace import ALL_AT_ONCE, Pace, check_pace
@@ -34,6 +42,12 @@ _TIMES: Final = ("since", "until")
 
 #: The number of job ids listed in the subject of the audit entry.
 _IDS: Final = 10
+
+#: The fields of a filter that processes of 0.10 can't read.
+_NEWER_FIELDS: Final = frozenset({"error_classes", "fault"})
+
+#: How many batches are searched to list the jobs of such a filter.
+_LISTED_BATCHES: Final = 10
 
 
 def ask(
@@ -71,6 +85,11 @@ def ask(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
         )
     tenants = _tenants(actor, wanted)
+    stored_filter = to_json(wanted)
+    stored_options = dict(options or {})
+    if act == "redrive" and (chosen := _list_for_older_releases(wanted, tenants)):
+        stored_options["filter"] = stored_filter
+        stored_filter = to_json(chosen)
     with transaction.atomic(using=get_connection().alias):
         entry = record(
             actor,
@@ -86,14 +105,35 @@ def ask(
             act=act,
             asked_by=name_of(actor),
             reason=reason,
-            wanted=to_json(wanted),
-            options=dict(options or {}),
+            wanted=stored_filter,
+            options=stored_options,
             tenants=None if tenants is None else sorted(tenants),
             total=total,
             until_id=read_last_id(get_connection()),
             **asdict(pace),
         )
     return row
+
+
+def _list_for_older_releases(
+    wanted: JobFilter, tenants: frozenset[int] | None
+) -> ChosenJobs | None:
+    """Return the jobs of a filter that 0.10 can't read, unless there are too many to search.
+
+    Its overview fails on such a redrive. Leaving out the newer fields would make its maintenance
+    process redrive jobs that nobody selected.
+    """
+    if _NEWER_FIELDS.isdisjoint(_values(wanted)):
+        return None
+    batches = list(islice(search(get_connection(), wanted, tenants=tenants), _LISTED_BATCHES))
+    if may_continue(batches[-1]):
+        return None
+    return ChosenJobs(tuple(job_id for batch in batches for job_id in batch.ids))
+
+
+def filter_of(action: BulkAct) -> JobFilter:
+    """Return the filter that was requested, even if ``wanted`` lists its jobs."""
+    return from_json(action.options.get("filter", action.wanted))
 
 
 def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:

@@ -17,7 +17,7 @@ from ..filters import UnsuccessfulFilter, may_continue
 from ..operations.selection import BATCH
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
-from .requests import from_json
+from .requests import filter_of
 
 
 def work_on(act_id: int) -> int:
@@ -77,7 +77,7 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
 
 def _find(act: BulkAct) -> FoundJobs:
     """Return the next jobs that matched when the action was requested."""
-    wanted = from_json(act.wanted)
+    wanted = filter_of(act)
     tenants = None if act.tenants is None else frozenset(act.tenants)
     if isinstance(wanted, UnsuccessfulFilter):
         # A job that died after the request may be one that this action has already redriven.
