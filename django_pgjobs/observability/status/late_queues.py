@@ -14,6 +14,7 @@ from ...store.execute import Executor
 from ...store.monitoring.jobs import TenantCap, list_caps
 from ...store.monitoring.occupancy import SlotHolder, list_slot_holders
 from ...store.monitoring.queues import QueueState, QueueWait, read_waits
+from ...store.monitoring.stuck import LongRun
 from ..tenant_names import label_of, names_of
 from .lateness import ROWS_AT_MOST
 from .problems import COUNT_AT_MOST
@@ -121,26 +122,35 @@ def _explain_holders(queue: QueueState, holders: Sequence[SlotHolder]) -> Iterat
         by_name[holder.job_name] += holder.jobs
     total = by_name.total()
     if tenant := next((key for key, jobs in by_tenant.items() if 2 * jobs > total), 0):
-        half = max(1, queue.slots // 2)
-        values = {
-            "tenant": _label(tenant),
-            "jobs": by_tenant[tenant],
-            "total": total,
-            "name": next(holder.job_name for holder in holders if holder.tenant_id == tenant),
-            "most": half,
-        }
-        text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
-        yield text % values
+        name = next(holder.job_name for holder in holders if holder.tenant_id == tenant)
+        yield from _explain_tenant(queue, tenant, name, jobs=by_tenant[tenant], total=total)
+    elif name := next((key for key, jobs in by_name.items() if 2 * jobs > total), ""):
+        text = _("%(name)s accounts for %(jobs)d of %(total)d running jobs.")
+        yield text % {"name": name, "jobs": by_name[name], "total": total}
+
+
+def explain_long_runs(queue: QueueState, runs: Sequence[LongRun]) -> Iterator[str]:
+    """Name the tenant whose long jobs fill most of a queue's slots while jobs are waiting."""
+    own = [run for run in runs if run.queue_name == queue.queue_name]
+    tenant, jobs = Counter(run.tenant_id for run in own).most_common(1)[0]
+    if tenant and 2 * jobs > queue.slots and queue.oldest_pending_age is not None:
+        total = max(jobs, queue.running)
+        yield from _explain_tenant(queue, tenant, own[0].job_name, jobs=jobs, total=total)
+
+
+def _explain_tenant(
+    queue: QueueState, tenant: int, job_name: str, *, jobs: int, total: int
+) -> Iterator[str]:
+    text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
+    yield text % {"tenant": _label(tenant), "jobs": jobs, "total": total, "name": job_name}
+    half = max(1, queue.slots // 2)
+    if jobs > half:
         remedy = _(
             "To keep slots free for others, set its “Max concurrent jobs” to %(most)d in the "
             "admin, under Tenants. To limit only that job, declare it with "
             "limits=Limit(NAME, concurrency=%(most)d, per_tenant=True)."
         )
-        if by_tenant[tenant] > half:
-            yield remedy % values
-    elif name := next((key for key, jobs in by_name.items() if 2 * jobs > total), ""):
-        text = _("%(name)s accounts for %(jobs)d of %(total)d running jobs.")
-        yield text % {"name": name, "jobs": by_name[name], "total": total}
+        yield remedy % {"most": half}
 
 
 def _label(tenant: int) -> str:

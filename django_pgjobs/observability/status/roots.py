@@ -15,6 +15,7 @@ from ...store.monitoring.queues import QueueState
 from ...store.monitoring.stuck import BlockedJobs, Blocker, Failures, LongRun
 from ...store.pauses import JobPauseState
 from . import stuck_problems as report
+from .late_queues import explain_long_runs
 from .lateness import (
     Backlog,
     declared_name,
@@ -113,7 +114,17 @@ class Tracer:
             late = [run for run in suspects if seems_hung(run, usual)]
             if suspects:
                 problem = report.long_run_problem(late or suspects, usual)
+                problem = self._name_noisy_tenant(problem, runs)
                 self._suspect(problem, [run.id for run in suspects], is_proven=bool(late))
+
+    def _name_noisy_tenant(self, problem: Problem, runs: Sequence[LongRun]) -> Problem:
+        """Add a late queue's advice, because this problem alerts first and then stands for it."""
+        queue = self._queues.get(runs[0].queue_name)
+        capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
+        if queue is None or queue.is_paused or queue.queue_name in capped:
+            return problem
+        sentences = [problem.detail, *explain_long_runs(queue, runs)]
+        return replace(problem, detail=" ".join(sentences))
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
         guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}

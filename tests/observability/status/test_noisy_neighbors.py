@@ -114,6 +114,36 @@ def test_a_hung_job_that_fills_a_cap_is_reported(site):
     assert tree_of(site) == [("late_queue", []), ("long_running", [])]
 
 
+def long_runs_detail(site, tenants):
+    for tenant in tenants:
+        running_for(tenant_id=tenant)
+    (problem,) = [problem for problem in problems_of(site) if problem.kind == "long_running"]
+    return problem.detail
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_long_jobs_that_fill_the_slots_name_their_tenant_and_the_remedy(site, is_late):
+    factories.pending_job(tenant_id=QUIET, scheduled_at=ago() if is_late else ago(SECOND))
+
+    text = long_runs_detail(site, [QUIET, NOISY, NOISY, NOISY])
+
+    assert "Tea Shop (7) has 3 of 4 running jobs" in text
+    assert "concurrency=2, per_tenant=True" in text
+
+
+@pytest.mark.parametrize(
+    ("tenants", "waiting"),
+    [([NOISY] * 3, []), ([NOISY] * 3, [NOISY]), ([NOISY, QUIET] * 2, [0]), ([0] * 4, [QUIET])],
+    ids=["nobody waits", "behind its own cap", "shared evenly", "no tenant"],
+)
+def test_other_long_jobs_blame_no_tenant(site, tenants, waiting):
+    cap(3)
+    for tenant in waiting:
+        late(tenant)
+
+    assert "running jobs, mostly" not in long_runs_detail(site, tenants)
+
+
 def test_the_hold_of_a_move_is_no_cap_to_raise(site):
     cap(0)
     site.execute("INSERT INTO tenant_holds (tenant_id, had_config) VALUES (%s, false)", [NOISY])
