@@ -182,8 +182,11 @@ SELECT seats.gate, sum(seats.cost), rule.at_a_time
 FROM job_seats AS seats
 JOIN jobs_active ON jobs_active.id = seats.job_id AND jobs_active.fence_token = seats.fence_token
 CROSS JOIN LATERAL (
-    SELECT coalesce(limits.at_a_time_override, limits.at_a_time) AS at_a_time
-    FROM limits
+    SELECT CASE
+            WHEN limits.at_a_time_override = 0 THEN 0
+            ELSE coalesce(own.concurrency, limits.at_a_time_override, limits.at_a_time)
+        END AS at_a_time
+    FROM limits, pgjobs_override_of(seats.gate) AS own
     WHERE limits.name = split_part(substr(seats.gate, 7), '/', 1)
 ) AS rule
 GROUP BY seats.gate, rule.at_a_time
@@ -192,8 +195,12 @@ HAVING sum(seats.cost) > rule.at_a_time
 SELECT uses.gate, uses.used_at
 FROM limit_uses AS uses
 CROSS JOIN LATERAL (
-    SELECT coalesce(limits.per_period_override, limits.per_period) AS per_period, limits.period
-    FROM limits
+    SELECT CASE
+            WHEN limits.per_period_override = 0 THEN 0
+            ELSE coalesce(own.per_period, limits.per_period_override, limits.per_period)
+        END AS per_period,
+        limits.period
+    FROM limits, pgjobs_override_of(uses.gate) AS own
     WHERE limits.name = split_part(substr(uses.gate, 7), '/', 1)
 ) AS rule
 WHERE rule.per_period < (

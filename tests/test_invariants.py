@@ -89,3 +89,26 @@ def test_a_violation_is_seen(connection, name):
 
 def test_every_invariant_has_a_violation():
     assert {invariant.name.split()[0] for invariant in invariants()} == set(VIOLATIONS)
+
+
+@pytest.mark.parametrize(
+    ("declared", "tenant", "override", "expected"),
+    [(1, 7, 2, []), (1, 8, 2, ["I19", "I20"]), (2, 7, 1, ["I19", "I20"])],
+)
+def test_a_limit_is_judged_by_its_tenants_override(
+    connection, declared, tenant, override, expected
+):
+    factories.running_job()
+    connection.execute(
+        "INSERT INTO limits (name, at_a_time, per_period) VALUES ('x', %s, %s)", [declared] * 2
+    )
+    connection.execute(
+        "INSERT INTO pgjobs_limit_overrides VALUES (%s, %s, %s)",
+        [f"limit x/tenant {tenant}", override, override],
+    )
+    connection.execute(
+        "INSERT INTO job_seats SELECT 'limit x/tenant 7', fence_token, id, 2 FROM jobs_active; "
+        "INSERT INTO limit_uses VALUES ('limit x/tenant 7', now(), 2, 2, now())"
+    )
+
+    assert violated(connection) == expected
