@@ -93,6 +93,9 @@ def read_output(
     return found
 
 
-def search_output(connection: Executor, ids: Iterable[int], texts: Iterable[str]) -> list[int]:
-    """Return the jobs whose output has one of the texts."""
-    return fetch_values(connection, "output/search_output", {"ids": [*ids], "texts": [*texts]})
+def search_output(
+    connection: Executor, ids: Iterable[int], texts: Iterable[str], patterns: Iterable[str] = ()
+) -> list[int]:
+    """Return the jobs whose output has one of the texts, or matches one of the patterns."""
+    params = {"ids": [*ids], "texts": [*texts], "patterns": [*patterns]}
+    return fetch_values(connection, "output/search_output", params)

@@ -95,8 +95,9 @@ ORDER BY job.reader, found.claim, found.number
 
 -- output/search_output: find the jobs whose output contains a text, ignoring case.
 --
--- ids    bigint[]
--- texts  text[]
+-- ids       bigint[]
+-- texts     text[]
+-- patterns  text[]    regular expressions, for letters that upper() leaves alone in the C locale
 --
 -- A name can be split between rows. Sorting by section also rejoins the text of concurrent steps.
 --
@@ -112,3 +113,4 @@ FROM (
     GROUP BY piece.job_id
 ) AS whole
 WHERE EXISTS (SELECT FROM unnest(%(texts)s::text[]) AS wanted WHERE strpos(whole.text, upper(wanted)) > 0)
+    OR whole.text ~* ANY (%(patterns)s::text[])

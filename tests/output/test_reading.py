@@ -104,6 +104,16 @@ def test_erasure_finds_a_name_that_is_split_between_rows(finished):
     assert [piece.job_id for piece in OutputPiece.objects.all()] == [other.id]
 
 
+def test_erasure_ignores_the_case_of_an_accented_letter(db):
+    says.enqueue(words=["Änne ", "Doe"])
+    other = says.enqueue(words=["Anne ", "Doe"])
+    run_jobs()
+
+    operations.erase(Person(text="änne doe"))
+
+    assert {piece.job_id for piece in OutputPiece.objects.all()} == {other.id}
+
+
 def test_inside_a_transaction_only_a_finished_job_can_be_followed(finished):
     async def follow(job):
         return [str(output) async for output in job.afollow_output()]

@@ -88,6 +88,8 @@ class Search:
         self.with_kept_files: set[Any] = set()
         # The database only finds the candidates for a text.
         self._has_spelling = _any(Q(_text__icontains=one) for one in self.texts.patterns)
+        for pattern in self.texts.non_ascii:
+            self._has_spelling |= Q(_text__iregex=pattern)
         self._found: set[Subject] = set()
         self._doubtful: set[Subject] = set()
         self._jobs_of_results: dict[Subject, Subject] = {}
@@ -235,7 +237,9 @@ class Search:
             for row in parts.filter(self._has_spelling).values_list("job_id", *_columns(model)):
                 yield row[0], row[1:]
         pieces = OutputPiece.objects.order_by("claim", "step", "-in_step", "number")
-        for job_id in search_output(get_connection(), _ids(jobs), self.texts.patterns):
+        for job_id in search_output(
+            get_connection(), _ids(jobs), self.texts.patterns, self.texts.non_ascii
+        ):
             own = pieces.filter(job_id=job_id, plain_length=None)
             yield job_id, "".join(own.values_list("text", flat=True))
 

@@ -74,6 +74,7 @@ class Texts:
 
     Attributes:
         patterns: a regular expression for each spelling, which a match must contain.
+        non_ascii: one without boundaries for each spelling whose case the server may not know.
         matches: the texts that each subject has.
     """
 
@@ -88,8 +89,9 @@ class Texts:
             composed = normalize("NFC", text)
             start, end = _boundaries_of(composed)
             for one in _spell(text) | _spell(composed) | _spell(normalize("NFD", text)):
-                self.patterns[one] = start + re.escape(one) + end
+                self.patterns[one] = start + _in_any_case(one) + end
                 self._texts[one].add(text)
+        self.non_ascii = [_in_any_case(text) for text in self.patterns if not text.isascii()]
 
     def __bool__(self) -> bool:
         return bool(self.patterns)
@@ -126,6 +128,16 @@ class Texts:
             self._longer[longer].add(subject)
             if longer == value and _REAL_PART.fullmatch(longer.replace(address, "")):
                 self._real.add(longer)
+
+
+def _in_any_case(text: str) -> str:
+    """Return a pattern that lists the cases of letters such as "ä", which the C locale lacks."""
+    parts = []
+    for letter in text:
+        cases = {letter, letter.lower(), letter.upper()}
+        listed = sorted(case for case in cases if len(case) == 1 and not case.isascii())
+        parts.append(f"(?:{'|'.join(listed)})" if len(listed) > 1 else re.escape(letter))
+    return "".join(parts)
 
 
 def _boundaries_of(text: str) -> tuple[str, str]:
