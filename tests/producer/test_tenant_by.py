@@ -7,6 +7,7 @@ from uuid import UUID
 
 import pytest
 from django.core.management import call_command
+from django.db.models.functions import Now
 
 from django_pgjobs import (
     enqueue,
@@ -217,6 +218,25 @@ def test_schedules_take_the_tenant_from_the_argument(sync, admin_client):
     fire_all()
 
     assert tenants() == [ORG, ORG, ORG, OTHER]
+
+
+@pytest.mark.parametrize(
+    ("former", "is_enabled"),
+    [
+        ({"enabled": False}, False),
+        ({"enabled": True}, True),
+        ({"enabled": False, "owner": "another codebase"}, True),
+        ({"enabled": False, "removed_at": Now()}, True),
+    ],
+)
+def test_a_declared_schedule_that_gains_a_tenant_keeps_its_pause(sync, former, is_enabled):
+    schedule(sync, name="daily", cron="@daily", arguments={"org_id": ORG})
+    synchronize(registry)
+    CronSchedule.objects.filter(name="daily").update(tenant_id=0, **former)
+
+    synchronize(registry)
+
+    assert CronSchedule.objects.get(tenant_id=tenant_number(ORG)).enabled == is_enabled
 
 
 def test_a_schedule_without_a_tenant_is_not_duplicated(sync):

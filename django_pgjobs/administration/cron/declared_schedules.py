@@ -129,7 +129,7 @@ class _Synchronization:
             if key not in rows and (former := self._find_former(schedule, rows)):
                 self._update(rows.pop(former), columns | {"name": schedule.name})
             elif key not in rows:
-                self._create(key, columns)
+                self._create(key, columns | {"enabled": not self._inherits_pause(schedule, rows)})
             elif rows[key].owner != self._owner:
                 self._changes.taken.append(schedule.name)
             else:
@@ -164,6 +164,19 @@ class _Synchronization:
             if key in rows and key not in self._declared and rows[key].owner == self._owner:
                 return key
         return None
+
+    def _inherits_pause(
+        self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
+    ) -> bool:
+        """Return whether a schedule was paused before ``tenant_by`` gave it a tenant."""
+        job = self._registry.find(schedule.job_name)
+        without_tenant = schedule.name, 0
+        if job is None or job.tenant_by is None or without_tenant in self._declared:
+            return False
+        row = rows.get(without_tenant)
+        if row is None or row.owner != self._owner or row.removed_at is not None:
+            return False
+        return not row.enabled
 
     def _may_be_declared(self, row: CronSchedule) -> bool:
         """Return whether a module that could not be imported may declare a schedule.
