@@ -39,6 +39,10 @@ CROWD: Final = 16
 #: A name whose jobs take this many seconds gets no express claim.
 SLOW: Final = 5.0
 
+#: The spare threads that tenants leave free. One is too few: the first job of any name may take
+#: it, and turn out to be long.
+_SPARES_FOR_NAMES: Final = 2
+
 #: The most claims after one list. One comes back empty if others have locked or taken its jobs.
 _MAX_TRIES: Final = 4
 
@@ -279,12 +283,13 @@ class Bypass:
         return None
 
     def _find_jobs_of_unserved_tenants(self, line: _Line) -> list[NextJob]:
-        """Return the next jobs of the tenants that hold no thread, if one may take a spare.
-
-        These jobs may be long, so they leave the last spare thread to the names of short ones.
-        """
+        """Return the next jobs of the tenants that hold no thread, if one may take a spare."""
         loads = self.context.capacity.loads
-        if loads[SPARE].free <= 1 or not loads[line.pool].is_stalled:
+        load = loads[line.pool]
+        if loads[SPARE].free <= _SPARES_FOR_NAMES or not load.is_stalled:
+            return []
+        # Fast jobs stall whenever a write is slow, and most of a crowd never holds a thread.
+        if load.has_prefetched and line.is_crowded:
             return []
         served = {
             attempt.job.tenant_id

@@ -1,4 +1,4 @@
-"""A tenant that holds no thread may take a spare one, except for the last."""
+"""A tenant that holds no thread may take a spare one, if two stay free."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from math import inf
 import pytest
 
 from django_pgjobs.models import TenantConfig
+from django_pgjobs.worker.claim.bypass import CROWD
 from tests.factories import pending_jobs
 from tests.worker.job_mix import new_worker
 from tests.worker.stepped import stepped_worker
@@ -48,11 +49,13 @@ def test_a_job_in_another_pool_holds_no_thread(occupied):
     assert worker.claim() == ["export"]
 
 
-def test_tenants_leave_the_last_spare_thread_to_a_password_reset(occupied):
+def test_tenants_and_a_new_long_job_leave_a_spare_thread_to_a_password_reset(occupied):
     worker = occupied()
     for tenant in range(2, 6):
         pending_jobs(1, job_name="export", tenant_id=tenant)
-    assert worker.claim() == ["export"] * 2
+    assert worker.claim() == ["export"]
+    pending_jobs(1, job_name="report", tenant_id=1)
+    assert worker.claim() == ["report"]
     pending_jobs(1, job_name="mail", tenant_id=1)
 
     assert worker.claim() == ["mail"]
@@ -78,6 +81,18 @@ def test_a_tenant_waits_for_a_pool_that_is_moving(occupied):
     pending_jobs(1, job_name="export", tenant_id=2)
 
     assert worker.claim() == []
+
+
+@pytest.mark.parametrize(
+    ("tenants", "prefetched", "started"), [(CROWD, 1, 0), (CROWD, 0, 1), (1, 1, 1)]
+)
+def test_a_crowd_gets_no_spare_thread_behind_fast_jobs(occupied, tenants, prefetched, started):
+    worker = occupied()
+    worker._capacity.loads["threads"].add(["export"] * prefetched)
+    for tenant in range(2, 2 + tenants):
+        pending_jobs(1, job_name="export", tenant_id=tenant)
+
+    assert worker.claim() == ["export"] * started
 
 
 @pytest.mark.parametrize(("name", "cap"), [("export", 1), ("limited", None)])
