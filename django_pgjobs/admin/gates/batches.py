@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from django.contrib import admin
+from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 
 from ...models import JobBatch
@@ -18,6 +19,10 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
     """Batches, newest first. To list a batch's jobs, search for ``batch:ID``."""
 
     list_template = "pgjobs/batches.html"
+
+    def get_queryset(self, request: HttpRequest) -> QuerySet[Any]:
+        # Only what the page shows, so that a new column doesn't break it before ``migrate``.
+        return super().get_queryset(request).only("name", "created_at")
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.batch_pages.read_list(request)

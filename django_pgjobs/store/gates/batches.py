@@ -53,7 +53,7 @@ def join_batch(
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     rows = run(connection, "dependencies/join_batch", params)
     may_have_ended = any(was_idle and problem != "unknown" for _, problem, was_idle in rows)
-    if may_have_ended and not is_new and has_finished_member(connection, batch_id):
+    if may_have_ended and not is_new and has_batch_ended(connection, batch_id, joined=len(rows)):
         return [Membership(job_id, "ended") for job_id, _, _ in rows]
     return [Membership(job_id, problem) for job_id, problem, _ in rows]
 
@@ -65,10 +65,11 @@ def read_members_since(connection: Executor, batch_id: int) -> datetime | None:
     return since
 
 
-def has_finished_member(connection: Executor, batch_id: int) -> bool:
-    """Return whether a member of a batch is in the history, or has been."""
-    params = {"batch_id": batch_id, "since": read_members_since(connection, batch_id)}
-    return bool(fetch_value(connection, "dependencies/has_finished_member", params))
+def has_batch_ended(connection: Executor, batch_id: int, *, joined: int) -> bool:
+    """Return whether a batch has other members than the ``joined`` new ones, all finished."""
+    since = read_members_since(connection, batch_id)
+    params = {"batch_id": batch_id, "count": joined, "since": since}
+    return bool(fetch_value(connection, "dependencies/has_batch_ended", params))
 
 
 def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:

@@ -36,7 +36,7 @@ FOR KEY SHARE
 -- its dependents have already been unblocked.
 --
 -- Returns `id` and `problem` (null, 'unknown', 'ended' or 'circle') of each. On a problem, the caller rolls back.
---         With `was_idle`, the batch had no unfinished member, so it has also ended if has_finished_member says so.
+--         With `was_idle`, the batch had no unfinished member, so it has also ended if has_batch_ended says so.
 -- Locks   only new rows.
 -- Index   jobs_active_pkey, jobs_active_batch
 WITH batch AS MATERIALIZED (
@@ -95,15 +95,21 @@ RETURNING jobs_active.id,
 SELECT @members_since(%(batch_id)s::bigint) AS since
 
 
--- dependencies/has_finished_member: tell whether any member of a batch has finished.
+-- dependencies/has_batch_ended: tell whether a batch has a finished member, and no unfinished one but the caller's.
 --
 -- batch_id  bigint
+-- count     int          how many jobs join_batch has just added
 -- since     timestamptz  from read_members_since
 --
+-- Both are read in one snapshot, because another session may have added members since join_batch.
+--
 -- Returns one boolean.
--- Index   jobs_completed_batch, in the partitions since then
-SELECT EXISTS (SELECT FROM jobs_completed AS job WHERE job.batch_id = %(batch_id)s::bigint AND job.completed_at >= @given_since())
-    OR EXISTS (SELECT FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint) AS has_finished_member
+-- Index   jobs_active_batch, jobs_completed_batch, in the partitions since then
+SELECT (
+        EXISTS (SELECT FROM jobs_completed AS job WHERE job.batch_id = %(batch_id)s::bigint AND job.completed_at >= @given_since())
+        OR EXISTS (SELECT FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint)
+    )
+    AND (SELECT count(*) FROM jobs_active AS member WHERE member.batch_id = %(batch_id)s::bigint) = %(count)s::integer AS has_ended
 
 
 -- dependencies/find_outsiders: find which of the given jobs are unfinished and not in the batch.

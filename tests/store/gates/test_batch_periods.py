@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from django.db import connection as site
+from django.db import transaction
 
 from django_pgjobs.models import CompletedJob, JobBatch
 from django_pgjobs.store.gates import batches
@@ -66,6 +67,36 @@ def test_an_early_member_counts_that_finishes_during_the_count(batch):
 
     with site.execute_wrapper(finish_first):
         assert batches.count_batch(site, batch).completed == 1
+
+
+@pytest.mark.parametrize(
+    ("add_second", "problem"), [(pending_job, None), (completed_job, "ended")]
+)
+def test_an_empty_batch_that_is_filled_during_a_join_ends_with_its_last_member(
+    batch, add_second, problem
+):
+    def fill_after_join(execute, sql, *args):
+        result = execute(sql, *args)
+        if "join_batch" in sql:
+            completed_job(batch_id=batch)
+            add_second(batch_id=batch)
+        return result
+
+    with site.execute_wrapper(fill_after_join):
+        members = batches.join_batch(site, batch, [pending_job().id, pending_job().id])
+
+    assert [member.problem for member in members] == [problem] * 2
+
+
+def test_the_admin_shows_a_batch_before_the_mark_is_migrated(batch, admin_client):
+    JobBatch.objects.update(name="March payroll")
+
+    with transaction.atomic(), site.cursor() as cursor:
+        cursor.execute("ALTER TABLE job_batches DROP COLUMN is_chronological")
+        page = admin_client.get(f"/admin/django_pgjobs/jobbatch/{batch}/change/")
+        transaction.set_rollback(True)
+
+    assert b"March payroll" in page.content
 
 
 def test_an_early_failure_outlives_its_partition(connection, batch):
