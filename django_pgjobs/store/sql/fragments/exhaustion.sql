@@ -14,17 +14,13 @@
 -- usable_room(gate, time): like room_of_limit, but a limit that is exhausted or set to 0 has no room, even for a
 -- resumed workflow or a job that costs nothing.
 (
-    SELECT CASE WHEN exhausted.until IS NULL AND setting.is_open THEN free.seats ELSE -1 END AS seats,
-        CASE WHEN exhausted.until IS NULL AND setting.is_open THEN free.uses ELSE -1 END AS uses,
+    SELECT CASE WHEN exhausted.until IS NULL AND free.is_open THEN free.seats ELSE -1 END AS seats,
+        CASE WHEN exhausted.until IS NULL AND free.is_open THEN free.uses ELSE -1 END AS uses,
         free.most,
         free.period,
         free.total,
         free.used_at,
         coalesce(exhausted.until, free.opens_at) AS opens_at
-    FROM room_of_limit(@gate, @time) AS free
+    FROM @limit_room(@gate, @time) AS free
     CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
-    CROSS JOIN LATERAL (
-        SELECT least(rule.concurrency, rule.per_period, 1) > 0 AS is_open
-        FROM @limit_rule(@gate) AS rule
-    ) AS setting
 )

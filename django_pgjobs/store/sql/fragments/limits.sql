@@ -15,3 +15,52 @@ CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
     CROSS JOIN pgjobs_override_of(@gate) AS own
     WHERE declared.name = split_part(@gate_subject(@gate), '/', 1)
 )
+
+-- limit_room(gate, time): the columns of room_of_limit, and `is_open`, which is false if the limit is set to 0.
+(
+    SELECT rule.at_a_time - inside.cost AS seats,
+        rule.per_period - coalesce(last.total - first.total + first.cost, 0) AS uses,
+        greatest(1, least(rule.at_a_time, rule.per_period)) AS most,
+        rule.period,
+        coalesce(last.total, 0) AS total,
+        last.used_at,
+        first.used_at + rule.period AS opens_at,
+        least(rule.at_a_time, rule.per_period, 1) > 0 AS is_open
+    FROM (
+        SELECT allowed.concurrency AS at_a_time,
+            allowed.per_period,
+            allowed.period + least(allowed.period / 50, interval '1 s') AS period
+        FROM @limit_rule(@gate) AS allowed
+    ) AS rule
+    CROSS JOIN LATERAL (
+        SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost
+        FROM job_seats
+        WHERE job_seats.gate = @gate
+            AND rule.at_a_time IS NOT NULL
+            AND (
+                SELECT jobs_active.fence_token
+                FROM jobs_active
+                WHERE jobs_active.id = job_seats.job_id
+            ) = job_seats.fence_token
+    ) AS inside
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = @gate
+            AND rule.per_period IS NOT NULL
+        ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
+        LIMIT 1
+    ) AS last ON true
+    LEFT JOIN LATERAL (
+        SELECT limit_uses.total,
+            limit_uses.cost,
+            limit_uses.used_at
+        FROM limit_uses
+        WHERE limit_uses.gate = @gate
+            AND rule.per_period IS NOT NULL
+            AND limit_uses.used_at > @time - rule.period
+        ORDER BY limit_uses.used_at, limit_uses.total
+        LIMIT 1
+    ) AS first ON true
+)
