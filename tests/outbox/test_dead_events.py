@@ -10,6 +10,7 @@ from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.operations import UnsuccessfulFilter
 from django_pgjobs.states import EVENT_JOBS, EXPIRED, FOR_CUSTOMER
+from django_pgjobs.store.monitoring.server import read_statement_timeout
 from tests import factories
 from tests.observability.backlogs import problems_of, site
 
@@ -83,17 +84,55 @@ def test_an_invalid_filter_is_rejected(name, value):
         UnsuccessfulFilter(**{name: value})
 
 
-@pytest.mark.parametrize("customers", [5, 20])
-def test_customers_dead_events_hide_nothing_silently(site, monkeypatch, customers):
+@pytest.fixture
+def _low_bounds(monkeypatch):
     monkeypatch.setattr("django_pgjobs.observability.status.health.COUNT_AT_MOST", 3)
     monkeypatch.setattr("django_pgjobs.store.monitoring.errors.DEAD_EXAMINED", 15)
+
+
+def bury_own_jobs(customers):
+    """Create two of the site's dead jobs, with customers' dead events before and after them."""
     for position in range(2 * customers):
         if position == customers:
             factories.dead_job(job_name="pay", fingerprint="f")
             died_of_age()
         died_of_age(meta=CUSTOMERS)
 
+
+@pytest.mark.usefixtures("_low_bounds")
+@pytest.mark.parametrize("customers", [5, 20])
+def test_customers_dead_events_hide_nothing(site, customers):
+    bury_own_jobs(customers)
+
     keys = {problem.key for problem in problems_of(site)}
 
-    own_events = f"error:{EVENT_JOBS[0]}:expired" if customers == 5 else "dead_jobs:unchecked"
-    assert keys == {"error:pay:f", own_events}
+    assert keys == {"error:pay:f", f"error:{EVENT_JOBS[0]}:expired"}
+
+
+@pytest.mark.usefixtures("_low_bounds")
+def test_many_dead_events_of_customers_are_no_problem(site):
+    for _ in range(20):
+        died_of_age(meta=CUSTOMERS)
+
+    with site.transaction():
+        timeout = read_statement_timeout(site)
+        assert problems_of(site) == []
+        assert read_statement_timeout(site) == timeout
+
+
+@pytest.mark.usefixtures("_low_bounds")
+def test_a_search_that_times_out_is_reported(site, monkeypatch):
+    bury_own_jobs(20)
+    monkeypatch.setattr("django_pgjobs.store.monitoring.errors._SEARCH_TIMEOUT", "200ms")
+
+    with site.transaction(force_rollback=True):
+        # The policy stalls only the statements that have this timeout.
+        site.execute(
+            "ALTER TABLE jobs_completed ENABLE ROW LEVEL SECURITY; "
+            "CREATE POLICY stall ON jobs_completed "
+            "USING (current_setting('statement_timeout') <> '200ms' OR pg_sleep(10) IS NULL); "
+            "SET LOCAL ROLE pg_read_all_data"
+        )
+        keys = {problem.key for problem in problems_of(site) if problem.kind == "dead_jobs"}
+
+    assert keys == {"error:pay:f", "dead_jobs:unchecked"}

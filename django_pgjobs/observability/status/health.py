@@ -6,7 +6,7 @@ import dataclasses
 from collections import Counter, defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any, Final
 
@@ -30,6 +30,7 @@ from ...store.monitoring.errors import (
     list_dead_jobs,
     list_muted_errors,
     list_refused_jobs,
+    search_all_dead_jobs,
 )
 from ...store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ...store.monitoring.queues import QueueState, read_queues, read_waits
@@ -291,7 +292,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         # There can be many per-key breakers, so leave out the closed ones.
         shown = [b for b in read_breakers(connection) if not b.keyed_by or b.state != "closed"]
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
-        dead = _read_dead_jobs(connection)
+        dead, has_unchecked_dead = _find_dead_jobs(connection, now)
         return Symptoms(
             queues=queues,
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
@@ -306,7 +307,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             breakers=shown,
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
-            has_unchecked_dead=has_unchecked_dead_jobs(connection, dead, since=now - DEAD_WITHIN),
+            has_unchecked_dead=has_unchecked_dead,
             refused=_read_refused_jobs(connection),
             silent=list_unresponsive_workers(
                 connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
@@ -399,6 +400,19 @@ def _read_refused_jobs(connection: Executor) -> list[RefusedJobs]:
         dataclasses.replace(jobs, reason=public_reason(jobs.error_class, jobs.reason))
         for jobs in refused
     ]
+
+
+def _find_dead_jobs(
+    connection: psycopg.Connection[Any], now: datetime
+) -> tuple[list[DeadJobs], bool]:
+    """Return the site's dead jobs, and whether customers' webhooks may hide others."""
+    found = _read_dead_jobs(connection)
+    if not has_unchecked_dead_jobs(connection, found, since=now - DEAD_WITHIN):
+        return found, False
+    complete = search_all_dead_jobs(connection, within=DEAD_WITHIN, most=COUNT_AT_MOST)
+    if complete is None:
+        return found, True
+    return complete, False
 
 
 def _read_dead_jobs(

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Any, Final
+
+import psycopg
+from psycopg.errors import QueryCanceled
 
 from ..execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
-from .server import read_now
+from .server import limit_run_time, read_now
 
 #: Each group's attempts are counted up to this number.
 _COUNT_AT_MOST: Final = 10_000
@@ -21,6 +24,9 @@ PERIOD: Final = timedelta(days=1)
 
 #: How many dead jobs are read to find those that aren't webhooks to customers.
 DEAD_EXAMINED: Final = 100_000
+
+#: If there are more, how long reading them all may take.
+_SEARCH_TIMEOUT: Final = "2s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +116,7 @@ def list_dead_jobs(
     most: int,
     limit: int,
     tenants: Collection[int] | None = None,
+    examines_all: bool = False,
 ) -> list[DeadJobs]:
     """Return the recently dead jobs, grouped by error."""
     only = None if tenants is None else list(tenants)
@@ -117,10 +124,25 @@ def list_dead_jobs(
         "since": read_now(connection) - within,
         "tenants": only,
         "most": most,
-        "examined": DEAD_EXAMINED,
+        "examined": None if examines_all else DEAD_EXAMINED,
         "limit": limit,
     }
     return fetch_rows(connection, "observe/list_dead_jobs", params, DeadJobs)
+
+
+def search_all_dead_jobs(
+    connection: psycopg.Connection[Any], *, within: timedelta, most: int
+) -> list[DeadJobs] | None:
+    """Like ``list_dead_jobs``, but bounded by time instead of rows. Return None on a timeout."""
+    try:
+        # The rollback restores the settings of the caller's transaction.
+        with connection.transaction(force_rollback=True):
+            limit_run_time(connection, timeout=_SEARCH_TIMEOUT, may_scan=True)
+            return list_dead_jobs(
+                connection, within=within, most=most, limit=most, examines_all=True
+            )
+    except QueryCanceled:
+        return None
 
 
 def has_unchecked_dead_jobs(

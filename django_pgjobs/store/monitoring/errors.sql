@@ -3,7 +3,7 @@
 -- since     timestamptz  only jobs that died after this time
 -- tenants   bigint[]     only these tenants; null for all
 -- most      int          count only this many dead jobs
--- examined  int          read only this many older jobs that died of age, and as many others
+-- examined  int          read only this many older jobs that died of age, and as many others; null for all
 -- limit     int          maximum number of groups
 --
 -- Expected errors and customers' webhooks can fill the latest dead jobs. The others are then found by ranges of
