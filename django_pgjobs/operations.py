@@ -446,11 +446,12 @@ def put_schedule(
 
 
 def delete_schedule(
-    name: str, *, tenant: Tenant = 0, reason: str = "", user: Actor = None
+    name: str, *, tenant: Tenant | EllipsisType = ..., reason: str = "", user: Actor = None
 ) -> bool:
     """Delete a schedule that isn't declared in code. Return False if it doesn't exist.
 
-    ``name`` and ``tenant`` are as in ``put_schedule``. Jobs that it already enqueued still run.
+    A tenant's schedule needs ``tenant``, even if its job has ``tenant_by``. Without it, a name
+    that only tenants have raises ``OperationError``. Jobs that were already enqueued still run.
     """
     return schedules.delete_schedule(user, name, tenant=tenant, reason=reason)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from types import EllipsisType
 from typing import Any, Final, cast
 
 from django.conf import settings as django_settings
@@ -232,14 +233,17 @@ def put_schedule(
     return cast("CronSchedule", row)
 
 
-def delete_schedule(actor: Actor, name: str, *, tenant: Tenant = 0, reason: str = "") -> bool:
+def delete_schedule(
+    actor: Actor, name: str, *, tenant: Tenant | EllipsisType = ..., reason: str = ""
+) -> bool:
     """Delete a schedule. Return False if the tenant has none with this name.
 
     Jobs that it already enqueued aren't affected.
 
     Raises:
         PermissionRequired: the actor may not delete this tenant's schedules.
-        OperationError: the schedule is declared in code, or the tenant is moving between shards.
+        OperationError: the schedule is declared in code, the tenant is moving between shards,
+            or ``tenant`` is left out and only tenants have a schedule with this name.
         ShardUnavailable: a shard that may have the schedule is down.
     """
     require(actor, DELETE_SCHEDULE)
@@ -247,7 +251,7 @@ def delete_schedule(actor: Actor, name: str, *, tenant: Tenant = 0, reason: str 
     name = plain(name)
     if not is_text(name, _LONGEST_NAME):
         raise OperationError(f"name must be the name of a schedule, not {name!r}.")
-    tenant_id = plain_tenant(tenant)
+    tenant_id = 0 if tenant is ... else plain_tenant(tenant)
     if problems := tenant_problems(tenant_id):
         raise OperationError(" ".join(problems))
     _require_own(actor, tenant_id, DELETE_SCHEDULE)
@@ -257,7 +261,24 @@ def delete_schedule(actor: Actor, name: str, *, tenant: Tenant = 0, reason: str 
         if any(tenant_id in tenants for tenants in held.values()):
             raise OperationError(f"Tenant {tenant_id} is moving between shards. Try again later.")
     deleted = ask_each(lambda: _delete_on_shard(actor, name, tenant_id, reason), get_shards())
-    return any(deleted.values())
+    is_deleted = any(deleted.values())
+    if tenant is ... and not is_deleted:
+        _refuse_name_of_tenants(actor, name)
+    return is_deleted
+
+
+def _refuse_name_of_tenants(actor: Actor, name: str) -> None:
+    tenants = tenants_of(actor)
+
+    def is_in_use() -> bool:
+        rows = CronSchedule.objects.using(get_settings().database).exclude(tenant_id=0)
+        return within(rows, tenants).filter(name=name, removed_at=None).exists()
+
+    if any(ask_each(is_in_use, get_shards()).values()):
+        raise OperationError(
+            f"Schedule {name!r} belongs to a tenant, so nothing was deleted. Pass that tenant, "
+            "or tenant=0 if you mean only a schedule without one."
+        )
 
 
 def _delete_on_shard(actor: Actor, name: str, tenant_id: int, reason: str) -> bool:

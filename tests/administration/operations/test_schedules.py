@@ -309,6 +309,18 @@ class TestDelete:
         assert ActiveJob.objects.get().status == "pending"
         assert AuditEntry.objects.filter(act="delete schedule").count() == 1
 
+    def test_a_forgotten_tenant_is_an_error(self):
+        kept = factories.CronScheduleFactory(name="digest", tenant_id=7)
+        factories.CronScheduleFactory(name="digest")
+        assert delete_schedule("digest") is True
+
+        with pytest.raises(OperationError, match="Pass that tenant"):
+            delete_schedule("digest")
+
+        assert delete_schedule("digest", tenant=0) is False
+        assert delete_schedule("other") is False
+        assert CronSchedule.objects.get() == kept
+
     def test_a_declared_schedule_must_first_be_removed_from_the_code(self):
         factories.CronScheduleFactory(name="digest", owner="shop")
 
