@@ -72,6 +72,30 @@ def unpickled_with_defaults(cls: C) -> C:
     return cls
 
 
+def pickled_with(attribute: str) -> Callable[[C], C]:
+    """Pickle a frozen dataclass by position, followed by an attribute that is not a field.
+
+    A release without the attribute ignores it. What a pickle lacks keeps the class's default.
+    """
+
+    def names_of(instance: Any) -> list[str]:
+        return [*(field.name for field in fields(instance)), attribute]
+
+    def save(self: Any) -> list[Any]:
+        return [getattr(self, name) for name in names_of(self)]
+
+    def restore(self: Any, state: list[Any]) -> None:
+        for name, value in zip(names_of(self), state, strict=False):
+            object.__setattr__(self, name, value)
+
+    def decorate(cls: C) -> C:
+        cls.__getstate__ = save  # type: ignore[assignment]
+        cls.__setstate__ = restore
+        return cls
+
+    return decorate
+
+
 def pickled_without_defaults(cls: C) -> C:
     """Pickle a dataclass as a call with the fields that were set, so that new ones are left out.
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
+from functools import cached_property
 from typing import Any, Final
 
 from django.core.serializers.json import DjangoJSONEncoder
 
-from ..adapters.pickles import unpickled_with_defaults
+from ..adapters.pickles import pickled_with
 from ..definitions.attempts.faults import blaming
 from ..definitions.tenancy.keys import key_of_tenant
 from ..parsing.tenants import TenantKey
@@ -25,8 +26,8 @@ class _Encoder(DjangoJSONEncoder):
         return sorted(o, key=self.encode) if isinstance(o, set | frozenset) else super().default(o)
 
 
-@unpickled_with_defaults
-@dataclass(frozen=True, slots=True, kw_only=True)
+@pickled_with("_tenant_key")
+@dataclass(frozen=True, kw_only=True)
 class Event:
     """An event to deliver to a target.
 
@@ -55,10 +56,14 @@ class Event:
     address: str
     uid: str = ""
     tenant_id: int = 0
-    _tenant_key: str | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "uid", self.uid or self.id)
+
+    @cached_property
+    def _tenant_key(self) -> str | None:
+        # Set for a delivery. Unlike a field, it is not stored when the event is a job's argument.
+        return None
 
     @property
     def tenant(self) -> TenantKey | None:

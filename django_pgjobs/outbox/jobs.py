@@ -123,17 +123,19 @@ def _by_target(jobs: Sequence[ChunkedJob]) -> dict[str, list[ChunkedJob]]:
 
 
 def _events_of(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list[Event]:
-    return [
-        Event(
-            id=str(one.id),
-            uid=one.uid if HAS_UID in one.meta else "",
-            source=target.source,
-            tenant_id=one.tenant_id,
-            _tenant_key=key_in(one._meta),
-            **{name: one.arguments[name] for name in ("type", "time", "data", "key", "address")},
-        )
-        for one in jobs
-    ]
+    return [_event_of(target, queued) for queued in jobs]
+
+
+def _event_of(target: Target | AsyncTarget, queued: ChunkedJob) -> Event:
+    event = Event(
+        id=str(queued.id),
+        uid=queued.uid if HAS_UID in queued.meta else "",
+        source=target.source,
+        tenant_id=queued.tenant_id,
+        **{name: queued.arguments[name] for name in ("type", "time", "data", "key", "address")},
+    )
+    object.__setattr__(event, "_tenant_key", key_in(queued._meta))
+    return event
 
 
 def _record(jobs: Sequence[ChunkedJob], errors: Sequence[BaseException | None]) -> None:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, Protocol
+from functools import cached_property
+from typing import Any, Final, Protocol, TypedDict
 from zoneinfo import ZoneInfo
 
-from ...adapters.pickles import unpickled_with_defaults
+from ...adapters.pickles import pickled_with
 from ...schema.job_columns import DECLARED, fields_of
 from ...store.schedules import Firing
 from ..arguments.dict_order import KEY_ORDER, order_of
@@ -32,8 +33,17 @@ class Defaults:
     max_attempts: int
 
 
-@unpickled_with_defaults
-@dataclass(frozen=True, slots=True, kw_only=True)
+class _Origin(TypedDict, total=False):
+    """What a slot knows from its job. A dict, so that any release can unpickle it."""
+
+    timezone: str | None
+    requested_at: datetime
+    tenant_id: int
+    shard: str | None
+
+
+@pickled_with("_origin")
+@dataclass(frozen=True, kw_only=True)
 class ScheduledSlot:
     """The scheduled time for which a schedule enqueued a job.
 
@@ -43,18 +53,21 @@ class ScheduledSlot:
         missed: with ``catch_up="collapse"``, the missed times that this job replaces. Only the
             latest ``catch_up_limit`` are listed.
         is_all: whether ``missed`` is complete.
-        timezone_name: the name of the time zone that was stored with the job, if any. Pass it
-            when you build a slot in a test. In a handler, use ``timezone``.
     """
 
     schedule: str
     at: datetime | None
     missed: tuple[datetime, ...] = ()
     is_all: bool = True
-    timezone_name: str | None = field(default=None, compare=False)
-    _requested_at: datetime | None = field(default=None, compare=False, repr=False)
-    _tenant_id: int = field(default=0, compare=False, repr=False)
-    _shard: str | None = field(default=None, compare=False, repr=False)
+
+    @cached_property
+    def _origin(self) -> _Origin:
+        # Unlike a field, it is not stored when the slot is a job's argument.
+        return {}
+
+    def with_timezone(self, name: str) -> ScheduledSlot:
+        """Return a copy that has this time zone, such as for a test."""
+        return _with_origin(replace(self), self._origin | {"timezone": zone_of(name).key})
 
     @property
     def timezone(self) -> ZoneInfo:
@@ -63,16 +76,31 @@ class ScheduledSlot:
         If a release before 0.11 enqueued the job, each access queries the schedule's current zone.
 
         Raises:
-            LookupError: the schedule of such a job has been deleted.
+            LookupError: the schedule of such a job has been deleted, or the slot doesn't come
+                from ``context.slot`` or ``with_timezone()``.
         """
-        name = self.timezone_name or read_stored_zone(self.schedule, self._tenant_id, self._shard)
-        return zone_of(name)
+        origin = self._origin
+        if name := origin.get("timezone"):
+            return zone_of(name)
+        if "tenant_id" not in origin:
+            # Tenants may use the same name, so the name alone could find another one's zone.
+            raise LookupError(
+                f"This slot of schedule {self.schedule!r} has no time zone, because it was built "
+                "from its fields, as a job's argument is. Pass context.slot.timezone.key along "
+                "with it, and call slot.with_timezone() with that name."
+            )
+        return zone_of(read_stored_zone(self.schedule, origin["tenant_id"], origin["shard"]))
 
     @property
     def local_at(self) -> datetime:
         """The scheduled time in ``timezone``. For a manual run, the time of the request."""
-        instant = self.at or self._requested_at or datetime.now(UTC)
+        instant = self.at or self._origin.get("requested_at") or datetime.now(UTC)
         return instant.astimezone(self.timezone)
+
+
+def _with_origin(slot: ScheduledSlot, origin: _Origin) -> ScheduledSlot:
+    object.__setattr__(slot, "_origin", origin)
+    return slot
 
 
 class MissedSlots(Protocol):
@@ -166,13 +194,13 @@ def slot_of(
         return None
     missed = values.get("missed", {"slots": [], "is_all": True})
     at = values.get("slot")
-    return ScheduledSlot(
+    scheduled = ScheduledSlot(
         schedule=values["schedule"],
         at=None if at is None else datetime.fromisoformat(at),
         missed=tuple(datetime.fromisoformat(slot) for slot in missed["slots"]),
         is_all=missed["is_all"],
-        timezone_name=values.get("timezone"),
-        _requested_at=_EPOCH + timedelta(microseconds=created_us) if at is None else None,
-        _tenant_id=tenant_id,
-        _shard=shard,
     )
+    origin = _Origin(timezone=values.get("timezone"), tenant_id=tenant_id, shard=shard)
+    if at is None:
+        origin["requested_at"] = _EPOCH + timedelta(microseconds=created_us)
+    return _with_origin(scheduled, origin)

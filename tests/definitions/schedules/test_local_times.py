@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
+from dataclasses import asdict, replace
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -105,22 +107,32 @@ def test_an_unknown_zone_fails_only_the_job_that_asks_for_it(db, declare):
     assert run_jobs()[0].result == 23
 
 
-def test_a_slot_keeps_its_zone_as_an_argument(db, declare):
+def test_a_slot_as_an_argument_has_only_its_fields_and_borrows_no_zone(db, declare):
     @declare
     def part(slot: ScheduledSlot) -> int:
-        return slot.local_at.year
+        with pytest.raises(LookupError, match="with_timezone"):
+            slot.local_at.date()
+        return slot.with_timezone(BERLIN).local_at.year
 
+    factories.CronScheduleFactory(name="report", timezone="Asia/Tokyo")
     at = datetime.fromisoformat(WITHOUT_ZONE["slot"])
-    part.enqueue(ScheduledSlot(schedule="report", at=at, timezone_name=BERLIN))
+    slot = ScheduledSlot(schedule="report", at=at).with_timezone(BERLIN)
+    part.enqueue(slot)
+    part.enqueue(replace(slot))
 
-    assert run_jobs()[0].result == 2026
+    with_zone, without_zone = ActiveJob.objects.values_list("payload", flat=True)
+    assert with_zone == without_zone
+    assert list(asdict(slot)) == ["schedule", "at", "missed", "is_all"]
+    assert [run.result for run in run_jobs()] == [2026, 2026]
 
 
-@pytest.mark.parametrize(("known_fields", "zone"), [(4, None), (None, BERLIN)])
-def test_a_slot_is_loaded_from_the_pickle_of_any_release(known_fields, zone):
-    slot = ScheduledSlot(schedule="report", at=None, timezone_name=BERLIN)
+def test_a_slot_is_loaded_from_the_pickle_of_any_release():
+    slot = ScheduledSlot(schedule="report", at=None).with_timezone(BERLIN)
+    released_state = ["report", None, (), True]
     loaded = object.__new__(ScheduledSlot)
 
-    loaded.__setstate__(slot.__getstate__()[:known_fields])
+    loaded.__setstate__(released_state)
 
-    assert (loaded, loaded.timezone_name) == (slot, zone)
+    assert loaded == slot
+    assert slot.__getstate__()[:4] == released_state
+    assert deepcopy(slot).timezone == ZoneInfo(BERLIN)
