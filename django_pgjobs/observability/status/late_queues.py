@@ -30,10 +30,12 @@ class Occupancy:
     Attributes:
         holders: the jobs in its workers' slots, the largest group first.
         cap: the cap of the tenant that has waited longest, if only tenants at their caps are late.
+        holder_caps: the caps of the holders' tenants.
     """
 
     holders: Sequence[SlotHolder] = ()
     cap: TenantCap | None = None
+    holder_caps: Sequence[TenantCap] = ()
 
 
 def read_occupancy(
@@ -43,11 +45,15 @@ def read_occupancy(
     served = [queue for queue in queues if queue.workers and not queue.is_paused]
     late = [queue for queue in served if (queue.oldest_pending_age or timedelta(0)) > queue.target]
     return {
-        queue.queue_name: Occupancy(
-            _read_holders(connection, queue, unresponsive_after), _find_cap(connection, queue)
-        )
+        queue.queue_name: _examine(connection, queue, unresponsive_after)
         for queue in late[:_QUEUES_AT_MOST]
     }
+
+
+def _examine(connection: Executor, queue: QueueState, unresponsive_after: timedelta) -> Occupancy:
+    holders = _read_holders(connection, queue, unresponsive_after)
+    holder_caps = list_caps(connection, {holder.tenant_id for holder in holders})
+    return Occupancy(holders, _find_cap(connection, queue), holder_caps)
 
 
 def _read_holders(
@@ -90,7 +96,7 @@ def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str]:
     if occupancy.cap:
         yield from _explain_cap(occupancy.cap)
     elif queue.is_busy:
-        yield from _explain_holders(queue, occupancy.holders)
+        yield from _explain_holders(queue, occupancy.holders, occupancy.holder_caps)
         text = _("Worker slots are busy (%(slots)s in total). Start more workers.")
         yield text % {"slots": queue.slots}
         yield _("If this wait is expected, raise the queue's target.")
@@ -105,6 +111,13 @@ def _explain_cap(cap: TenantCap) -> Iterator[str]:
     if cap.is_held:
         yield _("Tenant %(tenant)s is on hold for a move between shards.") % values
         return
+    if cap.running > cap.cap:
+        text = _(
+            "Tenant %(tenant)s is above its concurrency cap of %(most)d, which takes effect as "
+            "its running jobs finish."
+        )
+        yield text % values
+        return
     text = _(
         "Tenant %(tenant)s is at its concurrency cap of %(most)d. Only tenants at their caps are "
         "late. To run more of their jobs at once, raise the cap in the admin, under Tenants."
@@ -113,7 +126,9 @@ def _explain_cap(cap: TenantCap) -> Iterator[str]:
     yield _("If this wait is expected, raise the queue's target.")
 
 
-def _explain_holders(queue: QueueState, holders: Sequence[SlotHolder]) -> Iterator[str]:
+def _explain_holders(
+    queue: QueueState, holders: Sequence[SlotHolder], caps: Sequence[TenantCap]
+) -> Iterator[str]:
     """Name the tenant, or else the job, that has most of the running jobs."""
     by_tenant: Counter[int] = Counter()
     by_name: Counter[str] = Counter()
@@ -123,32 +138,44 @@ def _explain_holders(queue: QueueState, holders: Sequence[SlotHolder]) -> Iterat
     total = by_name.total()
     if tenant := next((key for key, jobs in by_tenant.items() if 2 * jobs > total), 0):
         name = next(holder.job_name for holder in holders if holder.tenant_id == tenant)
-        yield from _explain_tenant(queue, tenant, name, jobs=by_tenant[tenant], total=total)
+        yield from _explain_tenant(queue, tenant, name, caps, jobs=by_tenant[tenant], total=total)
     elif name := next((key for key, jobs in by_name.items() if 2 * jobs > total), ""):
         text = _("%(name)s accounts for %(jobs)d of %(total)d running jobs.")
         yield text % {"name": name, "jobs": by_name[name], "total": total}
 
 
-def explain_long_runs(queue: QueueState, runs: Sequence[LongRun]) -> Iterator[str]:
+def explain_long_runs(
+    queue: QueueState, runs: Sequence[LongRun], caps: Sequence[TenantCap]
+) -> Iterator[str]:
     """Name the tenant whose long jobs fill most of a queue's slots while jobs are waiting."""
     own = [run for run in runs if run.queue_name == queue.queue_name]
     tenant, jobs = Counter(run.tenant_id for run in own).most_common(1)[0]
     if tenant and 2 * jobs > queue.slots and queue.oldest_pending_age is not None:
         total = max(jobs, queue.running)
-        yield from _explain_tenant(queue, tenant, own[0].job_name, jobs=jobs, total=total)
+        yield from _explain_tenant(queue, tenant, own[0].job_name, caps, jobs=jobs, total=total)
 
 
 def _explain_tenant(
-    queue: QueueState, tenant: int, job_name: str, *, jobs: int, total: int
+    queue: QueueState,
+    tenant: int,
+    job_name: str,
+    caps: Sequence[TenantCap],
+    *,
+    jobs: int,
+    total: int,
 ) -> Iterator[str]:
     text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
     yield text % {"tenant": _label(tenant), "jobs": jobs, "total": total, "name": job_name}
     half = max(1, queue.slots // 2)
-    if jobs > half:
+    cap = next((cap for cap in caps if cap.tenant_id == tenant), None)
+    if cap and cap.running > cap.cap and cap.cap < queue.slots:
+        yield from _explain_cap(cap)
+    elif jobs > half:
         remedy = _(
-            "To keep slots free for others, set its “Max concurrent jobs” to %(most)d in the "
-            "admin, under Tenants. To limit only that job, declare it with "
-            "limits=Limit(NAME, concurrency=%(most)d, per_tenant=True)."
+            "To keep slots free for others, declare that job with "
+            "limits=Limit(NAME, concurrency=%(most)d, per_tenant=True), and add NAME to "
+            'PGJOBS["SLOW_LIMITS"]. Or set “Max concurrent jobs” to %(most)d in the admin, '
+            "under Tenants: that applies at once, but to all of the tenant's jobs."
         )
         yield remedy % {"most": half}
 

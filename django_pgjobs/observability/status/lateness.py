@@ -23,7 +23,7 @@ from ...store.breakers import BreakerState
 from ...store.execute import Executor
 from ...store.monitoring import stuck
 from ...store.monitoring.gates import ExhaustedLimit, list_exhausted_limits
-from ...store.monitoring.jobs import UsualTime, read_usual_times
+from ...store.monitoring.jobs import TenantCap, UsualTime, list_caps, read_usual_times
 from ...store.monitoring.queues import TARGET
 from .problems import COUNT_AT_MOST
 
@@ -69,6 +69,7 @@ class Backlog:
         limits: by gate, the limits that have late jobs.
         exhausted: the limits that jobs have recently reported as exhausted.
         usual: by name, the usual run times of the jobs in ``runs``.
+        caps: the caps of those jobs' tenants.
         missing: the names that schedules enqueue, and that no job has.
         excused: the gates of the open breakers that are only a customer's problem.
         key_errors: by declared breaker, the errors of the jobs that its reported keys block.
@@ -80,6 +81,7 @@ class Backlog:
     exhausted: list[ExhaustedLimit] = field(default_factory=list)
     runs: list[stuck.LongRun] = field(default_factory=list)
     usual: dict[str, UsualTime] = field(default_factory=dict)
+    caps: list[TenantCap] = field(default_factory=list)
     failures: list[stuck.Failures] = field(default_factory=list)
     batches: list[stuck.QuietBatch] = field(default_factory=list)
     skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
@@ -117,6 +119,7 @@ def read_backlog(
         exhausted=list_exhausted_limits(connection, walked=COUNT_AT_MOST),
         runs=runs,
         usual=read_usual_times(connection, names, most=100, within=USUAL_WITHIN),
+        caps=list_caps(connection, {run.tenant_id for run in runs}),
         failures=failures,
         batches=batches,
         skipped=skipped,

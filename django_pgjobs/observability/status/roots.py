@@ -123,7 +123,7 @@ class Tracer:
         capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
         if queue is None or queue.is_paused or queue.queue_name in capped:
             return problem
-        sentences = [problem.detail, *explain_long_runs(queue, runs)]
+        sentences = [problem.detail, *explain_long_runs(queue, runs, self._backlog.caps)]
         return replace(problem, detail=" ".join(sentences))
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
@@ -254,15 +254,16 @@ class Tracer:
         """Return a job at a gate that has a problem, or that keeps being put off."""
         blockers = self._backlog.blockers.get(gate, ())
         if gate.startswith(BATCH):
-            # Members that wait behind running ones are their queue's backlog, not a stall.
             moving = {job.queue_name for job in blockers if job.status == JobStatus.RUNNING}
-            blockers = [
-                job
-                for job in blockers
-                if job.status != JobStatus.PENDING or job.queue_name not in moving
-            ]
+            blockers = [job for job in blockers if not self._awaits_turn(job, moving)]
         put_off = (job for job in blockers if job.has_lingered and job.status in _PUT_OFF)
         return next(filter(self._cause_of, blockers), None) or next(put_off, None)
+
+    def _awaits_turn(self, member: Blocker, moving: Collection[str]) -> bool:
+        """Return whether a member waits behind running ones, which is a backlog and no stall."""
+        if limit := self._backlog.limits.get(member.held_by or ""):
+            return bool(moving) and not limit.is_zero
+        return member.status == JobStatus.PENDING and member.queue_name in moving
 
     def _cause_of(self, job: Blocker | None) -> str:
         """Return the key of the problem that explains why a job doesn't finish, or ""."""

@@ -10,6 +10,8 @@ from tests import factories
 from tests.observability.backlogs import (
     SECOND,
     ago,
+    blocked,
+    hold_limit,
     old_batch,
     problems_of,
     running_for,
@@ -169,3 +171,49 @@ def test_batch_pages_name_the_tenant(admin_client):
     for page, args in (("changelist", []), ("change", [batch.pk])):
         response = admin_client.get(reverse(f"admin:django_pgjobs_jobbatch_{page}", args=args))
         assert b"Tea Shop (7)" in response.content
+
+
+@pytest.mark.parametrize("most", [None, 10])
+def test_the_limit_is_recommended_before_the_cap(site, most):
+    cap(most)
+    run(4)
+    late(QUIET)
+
+    text = detail(site)
+
+    assert text.index("per_tenant") < text.index("SLOW_LIMITS") < text.index("Max concurrent")
+
+
+@pytest.mark.parametrize(("waiting", "is_long"), [(NOISY, False), (QUIET, False), (QUIET, True)])
+def test_a_cap_that_was_just_set_only_needs_time(site, waiting, is_long):
+    cap(2)
+    late(waiting)
+    if is_long:
+        text = long_runs_detail(site, [NOISY] * 4)
+    else:
+        run(4)
+        text = detail(site)
+
+    assert "cap of 2, which takes effect as its running jobs finish" in text
+    assert "Max concurrent" not in text
+    assert "raise the cap" not in text
+
+
+@pytest.mark.parametrize(
+    ("seconds", "is_member", "most", "tree"),
+    [
+        (1, True, 1, ("blocked", [])),
+        (1, False, 1, ("blocked", ["stalled_batch"])),
+        (1, True, 0, ("blocked", ["stalled_batch"])),
+        (3600, True, 1, ("long_running", ["blocked", "stalled_batch"])),
+    ],
+    ids=["moving", "no member runs", "paused", "hung"],
+)
+def test_a_batch_that_moves_through_a_limit_is_not_stalled(site, seconds, is_member, most, tree):
+    batch = old_batch()
+    factories.LimitFactory(at_a_time=most)
+    holder = running_for(seconds * SECOND, batch_id=batch.pk if is_member else None)
+    hold_limit(site, "limit bank", holder)
+    blocked("limit bank", batch_id=batch.pk)
+
+    assert tree_of(site) == [tree]
