@@ -7,6 +7,7 @@ from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
+from django.db.models import Model
 from django.utils import timezone
 
 from ..conf import get_settings
@@ -233,6 +234,11 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
+    if isinstance(wanted.tenant, Model) and wanted.tenant.pk is None:
+        raise OperationError(
+            f"tenant is a deleted or unsaved {type(wanted.tenant).__name__}. Create the filter "
+            "before you delete it. Don't pass its pk, which is None and matches every tenant."
+        )
     object.__setattr__(wanted, "tenant", plain_tenant(wanted.tenant))
     for name in ("tenant", "batch"):
         number = getattr(wanted, name)

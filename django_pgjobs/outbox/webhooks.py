@@ -50,6 +50,12 @@ _SECRET_PREFIX: Final = "whsec_"  # noqa: S105
 #: The minimum of Standard Webhooks.
 _SHORTEST_SECRET_BYTES: Final = 24
 
+_BAD_SETTING: Final = f"SECRET must be {_SECRET_PREFIX} followed by base64, or a list of those."
+_BAD_RESULT: Final = (
+    "secrets_of() returned a blank or malformed secret. It must return a list of secrets, each "
+    f"{_SECRET_PREFIX} followed by base64."
+)
+
 
 class Webhooks(Target):
     """Sends each event in a POST request to its address, which is a URL.
@@ -183,7 +189,7 @@ class Webhooks(Target):
         timestamp = int(time())
         signed = f"{event.uid}.{timestamp}.".encode() + body
         signatures = [
-            base64.b64encode(hmac.digest(_key_of(secret), signed, "sha256")).decode()
+            base64.b64encode(hmac.digest(_key_of(secret, _BAD_RESULT), signed, "sha256")).decode()
             for secret in self.secrets_of(event)
         ]
         headers = {"webhook-id": event.uid, "webhook-timestamp": str(timestamp)}
@@ -236,11 +242,11 @@ def _pause_of(response: urllib3.BaseHTTPResponse) -> timedelta | None:
     return pause if pause and pause >= timedelta(seconds=1) else None
 
 
-def _key_of(secret: str) -> bytes:
+def _key_of(secret: str, message: str = _BAD_SETTING) -> bytes:
     """Decode a secret. Raises ValueError if it is malformed or empty."""
     if isinstance(secret, str) and secret.startswith(_SECRET_PREFIX):
         with suppress(ValueError):
             if key := base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True):
                 return key
     # Don't include the value, which may be the real secret.
-    raise ValueError(f"SECRET must be {_SECRET_PREFIX} followed by base64, or a list of those.")
+    raise ValueError(message)

@@ -10,6 +10,7 @@ from django.db import connection as wrapper
 from django.db import models
 from django.test.utils import isolate_apps
 
+from django_pgjobs.models import JobAttempt
 from django_pgjobs.outbox.webhooks import Webhooks
 from tests.docs.blocks import DOCS, blocks_of
 from tests.outbox.webhooks import configure, receiver, send, start_receiver, wait
@@ -68,3 +69,16 @@ def test_nothing_is_sent_for_a_deleted_customer(customer, receiver):
     wait("1s")
 
     assert (event.status, receiver.requests) == ("failed", [])
+
+
+def test_a_blank_secret_is_blamed_on_its_source(customer, receiver):
+    customer.webhook_secret = ""
+    customer.save()
+    (event,) = send(customer.webhook_url, tenant=customer)
+
+    wait("1s")
+
+    assert "secrets_of() returned" in JobAttempt.objects.filter(job_id=event.id)[0].error_message
+    assert receiver.requests == []
+    with pytest.raises(ValueError, match="SECRET must be"):
+        Webhooks("hooks", secret="")
