@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from copy import deepcopy
+from dataclasses import asdict
 from datetime import timedelta
+from uuid import UUID
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
@@ -154,6 +157,17 @@ def test_a_bad_age_is_refused(configure, age):
 
     with pytest.raises(ImproperlyConfigured, match="customers"):
         get_target("customers")
+
+
+@pytest.mark.parametrize("tenant", [7, 2**62 + 1, UUID(int=7)])
+def test_an_event_has_its_tenants_key_outside_of_its_fields(settings, tenant):
+    settings.PGJOBS = {"OUTBOX": {"customers": SHELF}}
+    send(None, tenant=tenant)
+    run_jobs()
+
+    ((event,),) = get_target("customers").calls
+    assert event.tenant == deepcopy(event).tenant == tenant
+    assert "_tenant_key" not in asdict(event)
 
 
 def test_an_event_knows_its_tenant_but_does_not_send_it(settings):

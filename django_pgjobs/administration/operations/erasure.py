@@ -14,6 +14,7 @@ from typing import Any, Final
 from django.db import transaction
 
 from ...conf import get_connection
+from ...definitions.arguments.attributes import ADDED_FIELD
 from ...definitions.arguments.files import delete_files, select_foreign
 from ...definitions.arguments.payloads import ERASED, encode_value
 from ...exceptions import InvalidPayload, OperationError, StorageUnavailable
@@ -123,7 +124,7 @@ class Erasure:
     kept_files: list[str] = field(default_factory=list)
     unreached: list[str] = field(default_factory=list)
     uncertain_records: list[str] = field(default_factory=list)
-    tenant_keys: int = 0
+    tenant_keys: int = field(default=0, metadata=ADDED_FIELD)
 
 
 @on_all_shards

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import fields, is_dataclass
+from dataclasses import Field, fields, is_dataclass
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
@@ -21,6 +21,10 @@ COLLECTIONS: Final = (list, tuple, set, frozenset)
 
 #: Stands for an attribute or an item that doesn't exist.
 ABSENT: Final[Any] = object()
+
+#: Metadata for a field that was added to a released dataclass. Its default isn't stored, so older
+#: workers can rebuild the object, and its unique key stays the same.
+ADDED_FIELD: Final = {"django_pgjobs": "added"}
 
 
 class Unhashables(list[Any]):
@@ -112,7 +116,11 @@ def inputs_of(instance: Any) -> dict[str, Any]:
     """Return the fields that an object is constructed from, by name."""
     kind = type(instance)
     if not is_model(kind):
-        return {field.name: getattr(instance, field.name) for field in fields(kind) if field.init}
+        return {
+            field.name: getattr(instance, field.name)
+            for field in fields(kind)
+            if _is_input(field, instance)
+        }
     if is_root_model(kind):
         return {"root": instance.root}
     declared = kind.model_fields
@@ -123,6 +131,12 @@ def inputs_of(instance: Any) -> dict[str, Any]:
         and (name in instance.model_fields_set or not _stays_unset(declared[name], item))
     }
     return inputs | (instance.model_extra or {})
+
+
+def _is_input(field: Field[Any], instance: Any) -> bool:
+    if dict(field.metadata) == ADDED_FIELD:
+        return not is_equal(getattr(instance, field.name), field.default)
+    return field.init
 
 
 def _stays_unset(field: Any, item: Any) -> bool:

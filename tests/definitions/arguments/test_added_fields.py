@@ -1,0 +1,14 @@
+"""A field that was added to a public dataclass is stored only if it is set."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.definitions.arguments.objects import to_data
+from django_pgjobs.operations import Erasure
+
+
+@pytest.mark.parametrize(("kind", "name", "value"), [(Erasure, "tenant_keys", 2)])
+def test_only_the_default_is_left_out(kind, name, value):
+    assert name not in to_data(kind())
+    assert to_data(kind(**{name: value}))[name] == value
