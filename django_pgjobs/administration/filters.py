@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Set
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from datetime import datetime
 from typing import Final, Literal, TypeAlias
 
@@ -11,6 +11,7 @@ from django.db.models import Model
 from django.utils import timezone
 
 from ..conf import get_settings
+from ..definitions.arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
@@ -132,8 +133,8 @@ class UnsuccessfulFilter:
     since: datetime | None = None
     until: datetime | None = None
     all: bool = False
-    error_classes: str | None = None
-    fault: Literal["site"] | None = None
+    error_classes: str | None = field(default=None, metadata=ADDED_FIELD)
+    fault: Literal["site"] | None = field(default=None, metadata=ADDED_FIELD)
 
     def __post_init__(self) -> None:
         make_plain(self)
