@@ -327,6 +327,23 @@ def test_a_callback_keeps_its_inherited_tenant_if_the_members_have_none(db, decl
     assert ActiveJob.objects.get(job_name=jobs.echo.name).tenant_id == 7
 
 
+def test_the_callback_of_an_empty_batch_gets_its_tenant_like_any_job(db, declare, settings):
+    settings.PGJOBS = {"INHERIT_TENANT": True}
+
+    @declare(tenant_by="org_id")
+    def report(org_id: int): ...
+
+    @declare
+    def start():
+        enqueue_batch([], on_success=jobs.noop.using(delay="1h").prepare())
+        enqueue_batch([], on_success=report.using(delay="1h").prepare(org_id=8))
+
+    start.using(tenant=7).enqueue()
+    run_jobs()
+
+    assert [job.tenant_id for job in ActiveJob.objects.order_by("id")] == [7, 8]
+
+
 def test_a_batch_keeps_its_name_which_must_be_text(db):
     enqueue_batch([], name="March")
     with pytest.raises(InvalidOption, match="name"):
