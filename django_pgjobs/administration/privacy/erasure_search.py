@@ -69,6 +69,9 @@ _SHORT_LIVED_TABLES: Final = ("database_state", "pgjobs_gate_changes")
 #: The kind of subject for a row that belongs to no job or schedule.
 _RECORD: Final = "record"
 
+#: The columns that identify such a row, or the job that it was copied from.
+_ID_COLUMNS: Final = ("id", "job_id", "parent_id")
+
 
 class Search:
     """A full scan for a person's data, which remembers the rows that it couldn't read."""
@@ -161,7 +164,10 @@ class Search:
 
     def _search_records(self, place: Place, known_jobs: set[int]) -> None:
         rows = _with_text(place.model.objects.all()).filter(self._has_spelling)
-        for position, row in enumerate(rows.values()):
+        # Only what is needed, because a newer column is missing before ``migrate``.
+        fields = place.model._meta.concrete_fields
+        ids = [field.attname for field in fields if field.attname in _ID_COLUMNS]
+        for position, row in enumerate(rows.values(*ids, *place.columns)):
             # The copy of a job's key or result is erased with that job.
             if row.get("parent_id", row.get("job_id")) in known_jobs:
                 continue
