@@ -16,6 +16,7 @@ from tests.observability.backlogs import old_batch
         ("änne@example.com", "Änne@example.com", "Anne@example.com"),
         ("JÖRG ÖZ", "Jörg Öz", "Jörg Özil"),
         ("иван петров", "Иван Петров", "Иван Петрович"),
+        ("ΝΊΚΟΣ ΠΑΠΆΣ", "Νίκος Παπάς", "Νίκος Παππάς"),
     ],
 )
 def test_only_the_persons_data_is_erased(db, given, stored, other):

@@ -135,6 +135,8 @@ def _in_any_case(text: str) -> str:
     parts = []
     for letter in text:
         cases = {letter, letter.lower(), letter.upper()}
+        if "\N{GREEK CAPITAL LETTER SIGMA}" in cases:
+            cases |= {"\N{GREEK SMALL LETTER SIGMA}", "\N{GREEK SMALL LETTER FINAL SIGMA}"}
         listed = sorted(case for case in cases if len(case) == 1 and not case.isascii())
         parts.append(f"(?:{'|'.join(listed)})" if len(listed) > 1 else re.escape(letter))
     return "".join(parts)
