@@ -239,6 +239,33 @@ def test_a_declared_schedule_that_gains_a_tenant_keeps_its_pause(sync, former, i
     assert CronSchedule.objects.get(tenant_id=tenant_number(ORG)).enabled == is_enabled
 
 
+@pytest.mark.parametrize("is_enabled", [False, True])
+def test_a_pause_or_resume_during_a_rollback_outlasts_the_next_deploy(sync, is_enabled):
+    schedule(sync, name="daily", cron="@daily", arguments={"org_id": ORG})
+    synchronize(registry)
+    rows = CronSchedule.objects.filter(name="daily")
+    rows.update(tenant_id=0, enabled=not is_enabled)
+    synchronize(registry)
+    rows.update(removed_at=Now())
+    rows.filter(tenant_id=0).update(removed_at=None, enabled=is_enabled)
+
+    synchronize(registry)
+
+    assert rows.get(removed_at=None).enabled == is_enabled
+
+
+@pytest.mark.parametrize(("old_name", "is_enabled"), [("pull", False), ("unrelated", True)])
+def test_a_job_that_is_also_renamed_keeps_its_schedules_pause(declare, old_name, is_enabled):
+    renamed = declare(name="sync", former_names=["pull"], tenant_by="org_id")(by_uuid)
+    schedule(renamed, cron="@daily", arguments={"org_id": ORG})
+    synchronize(registry)
+    CronSchedule.objects.filter(name="sync").update(name=old_name, tenant_id=0, enabled=False)
+
+    synchronize(registry)
+
+    assert CronSchedule.objects.get(name="sync").enabled == is_enabled
+
+
 def test_a_schedule_without_a_tenant_is_not_duplicated(sync):
     options = {"name": "daily", "cron": "@daily", "arguments": {"org_id": ORG}}
     operations.put_schedule(sync, tenant=0, **options)

@@ -125,11 +125,12 @@ class _Synchronization:
         rows = self._read_rows()
         here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
         for key, schedule in sorted(here.items()):
-            columns = _columns(schedule)
-            if key not in rows and (former := self._find_former(schedule, rows)):
+            columns = _columns(schedule) | self._inherited_columns(schedule, rows)
+            tenant = schedule.options.tenant
+            if key not in rows and (former := self._find_former(schedule, rows, tenant)):
                 self._update(rows.pop(former), columns | {"name": schedule.name})
             elif key not in rows:
-                self._create(key, columns | {"enabled": not self._inherits_pause(schedule, rows)})
+                self._create(key, columns)
             elif rows[key].owner != self._owner:
                 self._changes.taken.append(schedule.name)
             else:
@@ -152,7 +153,7 @@ class _Synchronization:
         return {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
 
     def _find_former(
-        self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
+        self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule], tenant: int
     ) -> tuple[str, int] | None:
         """Return the key that a schedule had before its job, which it is named after, was renamed.
 
@@ -160,23 +161,26 @@ class _Synchronization:
         """
         job = self._registry.find(schedule.job_name)
         for name in job.former_names if job and job.name == schedule.name else ():
-            key = name, schedule.options.tenant
+            key = name, tenant
             if key in rows and key not in self._declared and rows[key].owner == self._owner:
                 return key
         return None
 
-    def _inherits_pause(
+    def _inherited_columns(
         self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
-    ) -> bool:
-        """Return whether a schedule was paused before ``tenant_by`` gave it a tenant."""
+    ) -> dict[str, Any]:
+        """Return what a schedule keeps of the row from before ``tenant_by`` gave it a tenant."""
         job = self._registry.find(schedule.job_name)
-        without_tenant = schedule.name, 0
-        if job is None or job.tenant_by is None or without_tenant in self._declared:
-            return False
-        row = rows.get(without_tenant)
-        if row is None or row.owner != self._owner or row.removed_at is not None:
-            return False
-        return not row.enabled
+        if job is None or job.tenant_by is None:
+            return {}
+        # After a rollback, the tenant's row exists, but has been removed.
+        if schedule.key in rows and rows[schedule.key].removed_at is None:
+            return {}
+        for key in ((schedule.name, 0), self._find_former(schedule, rows, 0)):
+            row = rows.get(key) if key and key not in self._declared else None
+            if row and row.owner == self._owner and row.removed_at is None:
+                return {"enabled": row.enabled}
+        return {}
 
     def _may_be_declared(self, row: CronSchedule) -> bool:
         """Return whether a module that could not be imported may declare a schedule.
