@@ -10,6 +10,7 @@ from typing import Final, Literal, TypeAlias
 from django.db.models import Model
 from django.utils import timezone
 
+from ..adapters.pickles import unpickled_with_defaults
 from ..conf import get_settings
 from ..definitions.arguments.attributes import ADDED_FIELD
 from ..definitions.definition import is_text
@@ -102,6 +103,7 @@ class UnfinishedFilter:
         )
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnsuccessfulFilter:
     """Selects the dead or cancelled jobs that match every given value.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pickle
 
 from django_pgjobs import Batch, get_job
+from django_pgjobs.operations import Erasure, UnsuccessfulFilter
 from django_pgjobs.views import ShownProgress
 from tests.app.jobs import noop
 
@@ -43,6 +44,23 @@ def test_only_a_missing_field_gets_its_default():
 
     assert older == ShownProgress("failed")
     assert reloaded(ShownProgress("failed", is_cancelled=True)).is_cancelled
+
+
+def test_an_older_filter_gets_the_defaults_of_later_fields():
+    current = UnsuccessfulFilter(queue="mail")
+    older = object.__new__(UnsuccessfulFilter)
+
+    older.__setstate__(current.__getstate__()[:-2])
+
+    assert older == current
+
+
+def test_an_older_erasure_gets_the_defaults_of_later_fields():
+    older = object.__new__(Erasure)
+
+    older.__setstate__((None, {"kept_files": ["a.json"]}))
+
+    assert reloaded(older) == Erasure(kept_files=["a.json"])
 
 
 def test_a_prepared_job_is_pickled_without_its_unset_fields():
