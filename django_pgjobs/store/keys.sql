@@ -248,7 +248,7 @@ CROSS JOIN LATERAL (
 -- key_gates         text[]    see pgjobs_jobs_with_key
 --
 -- Returns `position` (from 1) and `id`.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 WITH own AS MATERIALIZED (
     SELECT job.id, job.tenant_id, job.idempotency_key, job.meta ->> 'key_gate' AS key_gate
     FROM unnest(%(ids)s::bigint[]) AS given (id)
@@ -272,7 +272,7 @@ JOIN own ON own.tenant_id = wanted.tenant_id
 -- ids  bigint[]
 --
 -- Returns `id`, `is_cancelled` and `enqueued_for`: see store.keys.OwnJob.
--- Index   jobs_active_pkey, jobs_completed_pkey
+-- Index   jobs_active_pkey
 SELECT given.id,
     job.is_cancelled,
     -- A retry and a redrive overwrite the time.

@@ -86,7 +86,8 @@ def test_a_worker_with_a_blocked_log_pipe_requeues_its_jobs(processes, tmp_path)
     os.mkfifo(fifo)
     reader = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK)
     size = fcntl.fcntl(reader, fcntl.F_SETPIPE_SZ, 4096)
-    jobs = [row.id for row in enqueue_many(quick.prepare(number=n) for n in range(200))]
+    # More than the worker runs before it pauses for its log.
+    jobs = [row.id for row in enqueue_many(quick.prepare(number=n) for n in range(4000))]
     running = "SELECT count(*) FROM jobs_active WHERE status = 'running'"
     worker = processes.start(
         "pgjobs_worker",

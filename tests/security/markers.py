@@ -88,6 +88,7 @@ def plant_as_operator(secret, label):
     put_schedule(None, echo, name=label, cron="@yearly", arguments={"value": secret})
     operations.pause("letters", reason=label)
     operations.pause_job(collect.name, reason=label)
+    operations.change_limit("calls", key=label, per_period=5, reason=label)
     ask(None, "cancel", ChosenJobs((2**40,)), reason=label, total=1)
 
 
