@@ -55,6 +55,7 @@ SINGLE_FIELDS: Final = frozenset(
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
         *("key", "value", "what", "who", "resume", "all", "error_classes", "fault"),
         *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
+        *("concurrency", "per_period"),
     }
 )
 
