@@ -12,11 +12,16 @@ from tests.sql.statements import BY_NAME
 class TestCosts:
     """Guards against implementations that would be correct but slow."""
 
-    def test_the_tables_of_jobs_have_no_trigger(self, connection):
-        """Each enqueue would pay for one, even if its condition were never true."""
-        query = "SELECT tgname FROM pg_trigger WHERE tgrelid::regclass::text LIKE 'jobs%'"
+    def test_the_only_trigger_on_jobs_is_for_a_finished_member_of_a_batch(self, connection):
+        """Each enqueue would pay for one on jobs_active, even if its condition were never true."""
+        query = """
+            SELECT tgrelid::regclass::text, tgname, tgqual IS NOT NULL FROM pg_trigger
+            WHERE tgrelid::regclass::text LIKE 'jobs%' AND tgparentid = 0
+        """
 
-        assert connection.execute(query).fetchall() == []
+        triggers = connection.execute(query).fetchall()
+
+        assert triggers == [("jobs_completed", "jobs_completed_member_ended", True)]
 
     def test_a_completion_learns_from_its_own_row_whether_others_wait(self):
         """A join with the deleted rows doubles its cost."""
