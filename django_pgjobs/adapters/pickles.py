@@ -66,7 +66,8 @@ def unpickled_with_defaults(cls: C) -> C:
         names = [field.name for field in fields(self)]
         values = dict(zip(names, state, strict=False)) if isinstance(state, list) else state[1]
         for field in fields(self):
-            default = field.default if field.default_factory is MISSING else field.default_factory()
+            factory = field.default_factory
+            default = field.default if factory is MISSING else factory()
             object.__setattr__(self, field.name, values.get(field.name, default))
 
     cls.__setstate__ = restore
