@@ -22,4 +22,4 @@ html_static_path = ["_static"]
 html_js_files = ["sidebar.js"]
 html_search_scorer = str(Path(__file__).parent / "_extensions" / "search_scorer.js")
 
-myst_heading_anchors = 3
+myst_heading_anchors = 4
