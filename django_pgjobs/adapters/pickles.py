@@ -7,7 +7,7 @@ The pickles name nothing in this module, because older releases don't have it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import MISSING, dataclass, fields
+from dataclasses import MISSING, Field, dataclass, fields
 from functools import partial
 from pkgutil import resolve_name
 from typing import Any, TypeVar
@@ -56,19 +56,25 @@ def pickled_from(module: str) -> Callable[[C], C]:
     return decorate
 
 
+def _default_of(field: Field[Any]) -> Any:
+    factory = field.default_factory
+    return field.default if factory is MISSING else factory()
+
+
 def unpickled_with_defaults(cls: C) -> C:
     """Give the fields that a pickle lacks their defaults, and ignore those that the class lacks.
 
     For dataclasses with slots. A frozen one is pickled by position, so its new fields go last.
     """
 
-    def restore(self: Any, state: list[Any] | tuple[None, dict[str, Any]]) -> None:
+    def restore(self: Any, state: list[Any] | tuple[Any, dict[str, Any]]) -> None:
         names = [field.name for field in fields(self)]
         values = dict(zip(names, state, strict=False)) if isinstance(state, list) else state[1]
         for field in fields(self):
-            factory = field.default_factory
-            default = field.default if factory is MISSING else factory()
-            object.__setattr__(self, field.name, values.get(field.name, default))
+            object.__setattr__(self, field.name, values.get(field.name, _default_of(field)))
+        if isinstance(state, tuple) and state[0]:
+            # The attributes of a subclass without slots.
+            vars(self).update(state[0])
 
     cls.__setstate__ = restore
     return cls
@@ -104,16 +110,19 @@ def pickled_without_defaults(cls: C) -> C:
     For mutable dataclasses with slots, which refuse a pickle that names an unknown field.
     """
 
-    def reduce(self: Any) -> tuple[Any, ...]:
+    def reduce(self: Any, protocol: int) -> str | tuple[Any, ...]:
+        if type(self) is not cls:
+            return object.__reduce_ex__(self, protocol)
         required = []
         changed = {}
         for field in fields(self):
             value = getattr(self, field.name)
-            if field.default is MISSING:
+            default = _default_of(field)
+            if default is MISSING:
                 required.append(value)
-            if value != field.default:
+            if value != default:
                 changed[field.name] = value
         return type(self), tuple(required), (None, changed)
 
-    cls.__reduce__ = reduce  # type: ignore[assignment]
+    cls.__reduce_ex__ = reduce  # type: ignore[assignment]
     return cls

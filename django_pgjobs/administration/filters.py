@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
-from typing import Final, Literal, TypeAlias
+from functools import partial
+from typing import Any, Final, Literal, SupportsIndex, TypeAlias
 
 from django.db.models import Model
 from django.utils import timezone
 
 from ..adapters.pickles import unpickled_with_defaults
 from ..conf import get_settings
-from ..definitions.arguments.attributes import ADDED_FIELD
+from ..definitions.arguments.attributes import ADDED_FIELD, inputs_of
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
@@ -145,6 +146,13 @@ class UnsuccessfulFilter:
         _check_text("error_classes", self.error_classes)
         if self.fault not in (None, "site"):
             raise OperationError(f"fault must be 'site' or None, not {self.fault!r}.")
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> str | tuple[Any, ...]:
+        is_narrowed = self.error_classes or self.fault
+        if is_narrowed and type(self) is UnsuccessfulFilter:
+            # By position, a release without these fields would drop them and select more jobs.
+            return partial(UnsuccessfulFilter, **inputs_of(self)), ()
+        return object.__reduce_ex__(self, protocol)
 
     def find(
         self,

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import pickle
+from dataclasses import dataclass
+
+import pytest
 
 from django_pgjobs import Batch, get_job
 from django_pgjobs.operations import Erasure, UnsuccessfulFilter
@@ -12,6 +15,11 @@ from tests.app.jobs import noop
 
 class Payroll(Batch):
     pass
+
+
+@dataclass(kw_only=True)
+class Receipt(Erasure):
+    ticket: str
 
 
 def reloaded(value):
@@ -61,6 +69,29 @@ def test_an_older_erasure_gets_the_defaults_of_later_fields():
     older.__setstate__((None, {"kept_files": ["a.json"]}))
 
     assert reloaded(older) == Erasure(kept_files=["a.json"])
+
+
+def test_an_erasure_is_pickled_without_its_unset_fields():
+    data = pickle.dumps(Erasure(jobs=2))
+
+    assert b"tenant_keys" not in data
+    assert b"uncertain_records" not in data
+
+
+@pytest.mark.parametrize(
+    "done", [Erasure(running=[7], tenant_keys=2), Receipt(jobs=1, ticket="a")]
+)
+def test_a_pickled_erasure_keeps_what_was_set(done):
+    assert reloaded(done) == done
+
+
+@pytest.mark.parametrize(("name", "value"), [("fault", "site"), ("error_classes", "a.Down")])
+def test_a_filter_names_a_newer_condition_so_that_no_release_drops_it(name, value):
+    narrow = UnsuccessfulFilter(tenant=7, **{name: value})
+
+    assert reloaded(narrow) == narrow
+    assert name.encode() in pickle.dumps(narrow)
+    assert name.encode() not in pickle.dumps(UnsuccessfulFilter(tenant=7))
 
 
 def test_a_prepared_job_is_pickled_without_its_unset_fields():

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from ...adapters.pickles import unpickled_with_defaults
+from ...adapters.pickles import pickled_without_defaults, unpickled_with_defaults
 from ...conf import get_connection
 from ...definitions.arguments.attributes import ADDED_FIELD
 from ...definitions.arguments.files import delete_files, select_foreign
@@ -82,6 +82,7 @@ class Person:
             raise OperationError(f"No job can contain this value. {error}") from None
 
 
+@pickled_without_defaults
 @unpickled_with_defaults
 @dataclass(slots=True, kw_only=True)
 class Erasure:
