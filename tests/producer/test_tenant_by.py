@@ -24,6 +24,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, OperationError
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.testing import assert_enqueued, eager_jobs, make_job, run_jobs
+from tests import factories
 from tests.admin.conftest import url
 from tests.app.jobs import noop
 
@@ -264,6 +265,20 @@ def test_a_job_that_is_also_renamed_keeps_its_schedules_pause(declare, old_name,
     synchronize(registry)
 
     assert CronSchedule.objects.get(name="sync").enabled == is_enabled
+
+
+@pytest.mark.parametrize("is_enabled", [False, True])
+def test_a_renamed_schedule_that_had_its_tenant_inherits_nothing(declare, is_enabled):
+    renamed = declare(name="sync", former_names=["pull"], tenant_by="org_id")(by_uuid)
+    schedule(renamed, cron="@daily", arguments={"org_id": ORG})
+    synchronize(registry)
+    rows = CronSchedule.objects.filter(name="sync")
+    factories.CronScheduleFactory(name="pull", owner=rows.get().owner, enabled=not is_enabled)
+    rows.update(name="pull", enabled=is_enabled)
+
+    synchronize(registry)
+
+    assert rows.get().enabled == is_enabled
 
 
 def test_a_schedule_without_a_tenant_is_not_duplicated(sync):

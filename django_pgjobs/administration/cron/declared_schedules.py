@@ -173,8 +173,10 @@ class _Synchronization:
         job = self._registry.find(schedule.job_name)
         if job is None or job.tenant_by is None:
             return {}
+        former = self._find_former(schedule, rows, schedule.options.tenant)
+        own = rows.get(schedule.key, rows[former] if former else None)
         # After a rollback, the tenant's row exists, but has been removed.
-        if schedule.key in rows and rows[schedule.key].removed_at is None:
+        if own and own.removed_at is None:
             return {}
         for key in ((schedule.name, 0), self._find_former(schedule, rows, 0)):
             row = rows.get(key) if key and key not in self._declared else None
