@@ -45,6 +45,8 @@ BIGINT: Final = range(-(2**63), 2**63)
 #: PostgreSQL rejects UTC offsets of this size or more.
 _OFFSET_BELOW: Final = timedelta(hours=16)
 
+#: Only the pages of limits read these.
+_LIMIT_FIELDS: Final = ("concurrency", "per_period")
 
 #: What our pages read, besides model fields and job arguments. Other names are not checked,
 #: because a project's subclass may add filters and actions that take several values.
@@ -55,7 +57,7 @@ SINGLE_FIELDS: Final = frozenset(
         *("reason", "at", "pace", "rate", "stops", "to_job", "to_queue", "priority", "step"),
         *("key", "value", "what", "who", "resume", "all", "error_classes", "fault"),
         *("max_concurrent_jobs", "max_enqueue_per_minute", "priority_boost", "quota_weight"),
-        *("concurrency", "per_period"),
+        *_LIMIT_FIELDS,
     }
 )
 
@@ -428,4 +430,6 @@ def _is_single(page: admin.ModelAdmin[Any], name: str) -> bool:
         # Both of Django's menus are sent.
         return False
     is_column = any(field.name == name for field in page.opts.fields)
+    if name in _LIMIT_FIELDS:
+        return is_column or page.opts.model_name == "limit"
     return is_column or name in SINGLE_FIELDS or name.startswith("arg-")

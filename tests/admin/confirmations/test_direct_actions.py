@@ -182,6 +182,14 @@ def test_a_projects_own_field_may_have_two_values(admin_client):
     assert admin_client.get(url("activejob"), {"branch": [1, 2]}).status_code == 200
 
 
+@pytest.mark.parametrize("name", ["concurrency", "per_period"])
+def test_only_the_pages_of_limits_refuse_a_repeated_override(admin_client, name):
+    refusal = admin_client.post(url("limit", "override"), {name: [1, 2]})
+
+    assert refusal.content.decode() == f"Send only one value for {name}."
+    assert admin_client.get(url("activejob"), {name: [1, 2]}).status_code == 200
+
+
 def test_the_fields_of_every_form_are_checked_for_repeats():
     assert views.bulk  # This imports every page.
     pending, names = [forms.BaseForm], set()
