@@ -9,14 +9,14 @@ import pytest
 from django.db import ProgrammingError, connection, transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.migrations._sql import FOLDER, read_sql, run_script
+from django_pgjobs.migrations._sql import read_sql, run_script
 from django_pgjobs.producer.guards.privileges import has_insert_functions
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, enqueue_plain_job
 from django_pgjobs.store.roles import forget_insert_functions, may_call_insert
 from tests.app.jobs import noop
-from tests.releases.catalog import CHECKSUMS
+from tests.releases.schemas import revert_to_format_12
 from tests.security.roles import create_role
 from tools.plans import read_functions
 
@@ -89,10 +89,8 @@ def test_a_data_migration_can_enqueue_before_the_function_exists():
     check_grouped_enqueue()
 
 
-def test_a_producer_can_enqueue_on_the_schema_of_the_last_release():
-    for path in sorted(FOLDER.glob("*.down.sql"), reverse=True):
-        if f"sql/{path.name}" not in CHECKSUMS:
-            run_script(connection, path.read_text())
+def test_a_producer_can_enqueue_on_the_schema_of_an_earlier_release():
+    revert_to_format_12()
 
     noop.enqueue()
     enqueue_many([noop.prepare()] * 2)

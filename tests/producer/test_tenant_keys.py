@@ -30,14 +30,13 @@ from django_pgjobs.administration.cron.declared_schedules import synchronize
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import TenantKeyUnknown
-from django_pgjobs.migrations._sql import FOLDER, run_script
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
 from django_pgjobs.observability.tenant_names import names_of
 from django_pgjobs.producer.guards import privileges
 from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.testing import make_job, run_jobs
 from tests.app.jobs import noop
-from tests.releases.catalog import CHECKSUMS
+from tests.releases.schemas import revert_to_format_12
 from tests.security.roles import create_role
 
 pytestmark = pytest.mark.django_db
@@ -155,9 +154,7 @@ def test_a_schedule_passes_the_key_on(whose, way):
 
 
 def test_jobs_and_schedules_work_before_migrate():
-    for path in sorted(FOLDER.glob("*.down.sql"), reverse=True):
-        if f"sql/{path.name}" not in CHECKSUMS:
-            run_script(connection, path.read_text())
+    revert_to_format_12()
 
     operations.put_schedule(noop, name="daily", cron="@daily", tenant=ORG)
 

@@ -46,6 +46,7 @@ RUNS_OF_FORMAT_3 = [
 NEW_IN_FORMAT_4 = ["refund by card", "refund to DE02, card expired", "with a fallback"]
 NEW_IN_FORMAT_11 = ["bonus 3100.50 EURO"]
 NEW_IN_FORMAT_12 = ["announcement 3100.50 EURO"]
+NEW_IN_FORMAT_13 = ["paused report", "yearly report", "with a tenant key"]
 
 
 @dataclass
@@ -115,6 +116,7 @@ class Site:
                 + (NEW_IN_FORMAT_4 if "refund" in ids else [])
                 + (NEW_IN_FORMAT_11 if "bonus" in ids else [])
                 + (NEW_IN_FORMAT_12 if "announcement" in ids else [])
+                + (NEW_IN_FORMAT_13 if "paused report" in ids else [])
             )
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order

@@ -38,8 +38,8 @@ def lagging(site):
 @pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
-    # In the copy, migrate gives the declared schedule another id.
-    site.connection.execute("UPDATE cron_schedules SET id = 50 WHERE owner <> ''")
+    # In the copy, migrate gives the declared schedules other ids.
+    site.connection.execute("UPDATE cron_schedules SET id = id + 50 WHERE owner <> ''")
     dump = tmp_path / f"dump.{form}"
     without = ("--exclude", "contenttypes", "--exclude", "auth.permission")
     site.manage("dumpdata", "--natural-foreign", *without, "--format", form, "--output", dump)

@@ -58,6 +58,8 @@ def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, ne
     assert statuses == set(JobStatus.values)
     if has_mark:
         assert before["pgjobs_environment"] == [{"id": 1, "name": "production"}]
+    if release.format >= 13:
+        assert any(schedule["tenant_key"] for schedule in before["cron_schedules"])
 
     site.manage("migrate")
 

@@ -161,6 +161,16 @@ def fill_format_12():
     enqueue(jobs.announce, "announcement", after=parent, delay=jobs.LATER)
 
 
+def fill_format_13():
+    from payroll import jobs
+
+    from django_pgjobs import operations
+
+    operations.change_limit("reports", tenant=jobs.COMPANY, concurrency=0)
+    enqueue(jobs.report, "paused report", tenant=jobs.COMPANY)
+    enqueue(jobs.pay, "with a tenant key", tenant=jobs.COMPANY)
+
+
 def purge_parent():
     """Leave a typed result that only the name in its dependency can rebuild."""
     from django_pgjobs import operations
@@ -187,6 +197,8 @@ def fill_formats():
         enqueue(jobs.award, "bonus", arguments={"bonus": bonus}, delay=jobs.LATER)
     if jobs.HAS_FORMAT_12:
         fill_format_12()
+    if jobs.HAS_FORMAT_13:
+        fill_format_13()
 
 
 def fill():

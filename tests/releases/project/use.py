@@ -41,6 +41,20 @@ def read(ids):
         assert client.get(f"/admin/django_pgjobs/{page}", follow=True).status_code == 200, page
 
 
+def use_format_13(ids):
+    from payroll.jobs import COMPANY
+
+    from django_pgjobs import get_job, operations
+    from django_pgjobs.models import CronSchedule, JobBatch
+
+    assert get_job(ids["with a tenant key"]).tenant == COMPANY
+    assert {batch.is_chronological for batch in JobBatch.objects.all()} == {True}
+    assert sql("SELECT concurrency, per_period FROM pgjobs_limit_overrides") == [(0, None)]
+    assert get_job(ids["paused report"]).status == "blocked"
+    operations.change_limit("reports", tenant=COMPANY, concurrency=None)
+    operations.run_schedule(CronSchedule.objects.get(name="yearly").pk)
+
+
 def unblock(ids):
     from django.contrib.auth.models import User
     from payroll import jobs
@@ -67,6 +81,8 @@ def unblock(ids):
         assert operations.resume_job(operator, jobs.archive)
     if "refund" in ids:
         assert get_job(ids["refund"]).send("account", "DE02")
+    if "paused report" in ids:
+        use_format_13(ids)
     # An hour passes.
     sql("UPDATE jobs_active SET scheduled_at = now() WHERE scheduled_at > now()")
     sql("UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'")

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
+from uuid import UUID
 
 from django.db import connection
 
@@ -21,6 +22,8 @@ HAS_FORMAT_8 = hasattr(JobContext, "write")
 VERSION = tuple(map(int, django_pgjobs.__version__.split(".")[:2]))
 HAS_FORMAT_11 = VERSION >= (0, 9)
 HAS_FORMAT_12 = VERSION >= (0, 10)
+HAS_FORMAT_13 = VERSION >= (0, 11)
+COMPANY = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")
 LETTER = " Dear Zoë,\r\n\x1b[1m<b>3100.50 €</b> \n"
 LATER = timedelta(hours=1)
 DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
@@ -161,3 +164,15 @@ if HAS_FORMAT_12:
     def announce(context: JobContext, *, label: str):
         (parent,) = context.parents
         note(f"{label} {parent.result.amount} {parent.result.currency.name}")
+
+
+if HAS_FORMAT_13:
+
+    @job(limits=[django_pgjobs.Limit("reports", concurrency=2, per_tenant=True)])
+    def report(context: JobContext, *, label: str):
+        assert context.tenant == COMPANY
+        note(label)
+
+    django_pgjobs.schedule(
+        report, name="yearly", every="520w", tenant=COMPANY, arguments={"label": "yearly report"}
+    )
