@@ -16,8 +16,11 @@ from django.db.models.signals import post_migrate, post_save, pre_save
 from django.dispatch import receiver
 
 from .conf import MAX_SHARDS, get_shards
+from .definitions.registry import registry
+from .definitions.tenancy.schedule_keys import keep_schedule_key
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
+from .parsing.tenants import may_be_hash
 from .producer.guards.mistakes import is_test_run
 from .store.maintenance.restores import advance_sequence, list_unwritten_tables
 from .store.shards.ids import FIRST_ID, advance_fence
@@ -78,6 +81,17 @@ def replace_declared_schedule(
             name=instance.name, tenant_id=instance.tenant_id
         )
         same.exclude(pk=instance.pk).exclude(owner="").delete()
+
+
+@receiver(post_save, sender=CronSchedule)
+def restore_declared_tenant_key(
+    *, instance: CronSchedule, raw: bool, using: str, **kwargs: Any
+) -> None:
+    """Give a loaded schedule the tenant key that the code declares. A dump has only the id."""
+    if raw and instance.owner and may_be_hash(instance.tenant_id):
+        for schedule in registry.schedules:
+            if schedule.key == (instance.name, instance.tenant_id):
+                keep_schedule_key(using, *schedule.key, instance.job_name)
 
 
 @receiver(post_migrate)

@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+from uuid import UUID
+
 import pytest
+from django.core.management import call_command
 from django.core.serializers.base import DeserializedObject
 from django.db import IntegrityError
 
-from django_pgjobs.models import JobCursor
+from django_pgjobs import get_job, operations, schedule
+from django_pgjobs.administration.cron.declared_schedules import synchronize
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import TenantKeyUnknown
+from django_pgjobs.models import ActiveJob, CronSchedule, JobCursor
 from django_pgjobs.models.internal import JobPlace
 from tests import factories
+from tests.releases.schemas import revert_to_format_12
 from tests.store.rows import add_position, select
 
 pytestmark = pytest.mark.django_db
+
+ORG = UUID("0f8fad5b-d9cb-469f-a165-70867728950e")
 
 
 def load(instance):
@@ -69,3 +79,59 @@ def test_a_loaded_schedule_replaces_only_the_declared_one_with_its_name_and_tena
     assert found == [("a", 0, ""), ("a", 7, "project"), ("b", 0, "project")]
     with pytest.raises(IntegrityError):
         load(factories.CronScheduleFactory.build(name="a"))
+
+
+@pytest.fixture
+def report(declare):
+    @declare(name="report")
+    def report():
+        pass
+
+    return report
+
+
+def copy_schedules(folder):
+    """Dump the schedules, and load them into a table as ``migrate`` leaves it."""
+    dump = str(folder / "schedules.json")
+    synchronize(registry)
+    call_command("dumpdata", "django_pgjobs.CronSchedule", output=dump)
+    CronSchedule.objects.all().delete()
+    synchronize(registry)
+    call_command("loaddata", dump)
+
+
+def fire(tenant):
+    operations.run_schedule(CronSchedule.objects.get(name="daily", tenant_id=tenant).pk)
+    return get_job(ActiveJob.objects.latest("pk").pk)
+
+
+def test_loaded_schedules_have_the_tenant_keys_that_the_code_declares(report, tmp_path):
+    tenants = [ORG, UUID(int=1), 2**60, 7]
+    for tenant in tenants:
+        schedule(report, name="daily", cron="@daily", tenant=tenant)
+
+    copy_schedules(tmp_path)
+
+    assert [fire(tenant).tenant for tenant in tenants] == tenants
+
+
+@pytest.mark.parametrize("tenant", [ORG, 2**60])
+def test_an_undeclared_schedule_has_no_key_until_it_is_put_again(report, tmp_path, tenant):
+    schedule(report, name="daily", cron="@daily", tenant=UUID(int=1))
+    operations.put_schedule(report, name="daily", cron="@daily", tenant=tenant)
+
+    copy_schedules(tmp_path)
+
+    with pytest.raises(TenantKeyUnknown):
+        _ = fire(tenant).tenant
+    operations.put_schedule(report, name="daily", cron="@daily", tenant=tenant)
+    assert fire(tenant).tenant == tenant
+
+
+def test_a_declared_schedule_loads_before_its_key_has_a_column(report, tmp_path):
+    revert_to_format_12()
+    schedule(report, name="daily", cron="@daily", tenant=ORG)
+
+    copy_schedules(tmp_path)
+
+    assert fire(ORG).status == "pending"
