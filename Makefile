@@ -66,7 +66,7 @@ exhaustive: $(READY) ## repeat tests at the sizes and versions that CI only samp
 	$(PYTEST) --tier exhaustive $(PYTEST_OPTIONS)
 	.ci/run versions
 
-compatibility: $(READY) ## run the last release's quick tests on today's package, or its TESTS=tests/outbox
+compatibility: $(READY) ## run the last release's quick tests on today's package; TESTS=PATH chooses others
 	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT)) $(TESTS)
 
 upgrades: $(READY) ## make a rolling deploy and a rollback from every release

@@ -34,7 +34,8 @@ def main() -> int:
         if failed:
             print("Running again, one at a time:", *failed, sep="\n    ", flush=True)
             outcomes |= run_tests(folder, *failed)
-    for test in sorted(reasons):
+    selected = {*outcomes, *(test.partition("[")[0] for test in outcomes)}
+    for test in sorted(reasons.keys() & selected):
         print(f"Known exception: {test}\n    {reasons[test]}")
     for test, outcome in sorted(outcomes.items()):
         if outcome == "moved":
@@ -47,6 +48,11 @@ def main() -> int:
         f"{counts['moved']} can't run because a private name has moved."
     )
     print(*problems, summary, sep="\n")
+    if counts["failed"]:
+        print(
+            "Restore the behavior that these tests expect. If it is a wrong result, list the test "
+            f"under [{release}.corrected_result] in tests/releases/behavior/exceptions.toml."
+        )
     return 1 if problems else 0
 
 
