@@ -173,6 +173,11 @@ if HAS_FORMAT_13:
         assert context.tenant == COMPANY
         note(label)
 
+    # Only on leap days, so that it doesn't fire in a test. The oldest workers can't read `every`.
     django_pgjobs.schedule(
-        report, name="yearly", every="520w", tenant=COMPANY, arguments={"label": "yearly report"}
+        report,
+        name="yearly",
+        cron="0 0 29 2 *",
+        tenant=COMPANY,
+        arguments={"label": "yearly report"},
     )
