@@ -50,12 +50,20 @@ _SINCE_0_10: Final[Mapping[str, Any]] = {
     "webhook_breaker_per_url": True,
 }
 
+_SINCE_0_12: Final[Mapping[str, Any]] = {
+    "refuse_none_filters": True,
+    "follow_memory_limit": True,
+    "alert_admins": True,
+    "holds_fail_health": False,
+}
+
 #: A released entry never changes: better values go into a new one.
 _VERSIONS: Final[Mapping[str, Mapping[str, Any]]] = {
     "0.4": _SINCE_0_4,
     "0.7": {**_SINCE_0_4, **_SINCE_0_7},
     "0.8": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8},
     "0.10": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8, **_SINCE_0_10},
+    "0.12": {**_SINCE_0_4, **_SINCE_0_7, **_SINCE_0_8, **_SINCE_0_10, **_SINCE_0_12},
 }
 
 NEWEST: Final = list(_VERSIONS)[-1]

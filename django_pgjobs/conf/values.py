@@ -116,6 +116,9 @@ class PgJobsSettings:
     inherit_tags: bool = False
     #: Whether an irreversible action refuses an empty filter, unless it asks for all jobs.
     require_selection: bool = False
+    #: Whether a filter refuses an explicit None for its tenant or batch, instead of warning and
+    #: selecting them all.
+    refuse_none_filters: bool = False
     #: Whether ``pgjobs_erase`` stops at any line in a list of addresses or ids that is neither, if
     #: that line alone selects jobs and has not been confirmed.
     strict_erasure_lists: bool = False
@@ -135,6 +138,8 @@ class PgJobsSettings:
     isolate_commands: bool = False
     #: Whether a container's CPU limit, rounded up, caps the default number of processes.
     follow_cpu_limit: bool = False
+    #: Whether the default pool sizes shrink in a container or machine with less than 2 GB.
+    follow_memory_limit: bool = False
     #: Replace a child process after this many jobs. None means no limit.
     process_max_jobs: int | None = None
     #: Replace a child process when it uses this much memory. None means no limit.
@@ -223,6 +228,9 @@ class PgJobsSettings:
     expected_cancellations: tuple[str, ...] = ()
     #: Names of jobs that may snooze, or wait beside an unread message, for any length of time.
     expected_waits: tuple[str, ...] = ()
+    #: Whether jobs that are late because of a deliberate hold fail the health check: a pause or cap
+    #: for one tenant or key, or a pause with an end time.
+    holds_fail_health: bool = True
     #: Whether ``call_command("pgjobs_health")`` raises ``SystemExit(0)`` instead of returning.
     health_always_exits: bool = True
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
@@ -276,6 +284,8 @@ class PgJobsSettings:
     detect_bulk_email: bool = False
     #: Addresses that get an email when a problem begins and when it ends.
     alert_emails: tuple[str, ...] = ()
+    #: Whether alerts go to ``ADMINS`` if there is no other channel, unless ``DEBUG`` is on.
+    alert_admins: bool = False
     #: URL of a Slack-compatible webhook that gets the same alerts.
     alert_webhook_url: str | None = dataclasses.field(default=None, repr=False)
     #: URL that is requested while maintenance runs, for an outside monitor: once a minute with

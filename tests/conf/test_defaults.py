@@ -129,6 +129,15 @@ def test_0_10_adds_three_changes():
     }
 
 
+def test_0_12_adds_four_changes():
+    assert changes({"DEFAULTS": "0.10"}, {"DEFAULTS": "0.12"}) == {
+        "REFUSE_NONE_FILTERS": True,
+        "FOLLOW_MEMORY_LIMIT": True,
+        "ALERT_ADMINS": True,
+        "HOLDS_FAIL_HEALTH": False,
+    }
+
+
 def test_the_reference_lists_exactly_what_the_newest_version_changes():
     page = (DOCS / "reference/settings.md").read_text()
     table = page.split(f'| `"{NEWEST}"` sets |')[1].split("\n\n")[0]
