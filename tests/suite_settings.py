@@ -17,7 +17,9 @@ ORIGINAL = {VARIABLE: "original"}
 
 
 def base_settings():
-    choices = {"recommended": RECOMMENDED, "original": {}}
+    # Pool sizes must not depend on the machine that runs the tests.
+    recommended = {**RECOMMENDED, "FOLLOW_MEMORY_LIMIT": False}
+    choices = {"recommended": recommended, "original": {}}
     return dict(choices[os.environ.get(VARIABLE, "recommended")])
 
 

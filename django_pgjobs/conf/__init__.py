@@ -39,6 +39,7 @@ __all__ = [
     "get_settings",
     "get_shards",
     "has_concurrency",
+    "is_set",
 ]
 
 
@@ -85,6 +86,12 @@ def get_connection() -> BaseDatabaseWrapper:
 def has_concurrency() -> bool:
     """Return whether the project has chosen its workers' concurrency."""
     return "CONCURRENCY" in getattr(settings, "PGJOBS", {})
+
+
+def is_set(key: str) -> bool:
+    """Return whether the project gives a key of PGJOBS a value. None and blank text are none."""
+    value = getattr(settings, "PGJOBS", {}).get(key)
+    return value is not None and bool(str(value).strip())
 
 
 def first_shard() -> str:

@@ -138,7 +138,8 @@ class PgJobsSettings:
     isolate_commands: bool = False
     #: Whether a container's CPU limit, rounded up, caps the default number of processes.
     follow_cpu_limit: bool = False
-    #: Whether the default pool sizes shrink in a container or machine with less than 2 GB.
+    #: Whether default pool sizes shrink to fit the container's memory limit, or the machine's
+    #: memory: one thread for each 160 MB, up to the usual ten.
     follow_memory_limit: bool = False
     #: Replace a child process after this many jobs. None means no limit.
     process_max_jobs: int | None = None
@@ -228,8 +229,8 @@ class PgJobsSettings:
     expected_cancellations: tuple[str, ...] = ()
     #: Names of jobs that may snooze, or wait beside an unread message, for any length of time.
     expected_waits: tuple[str, ...] = ()
-    #: Whether jobs that are late because of a deliberate hold fail the health check: a pause or cap
-    #: for one tenant or key, or a pause with an end time.
+    #: Whether jobs that are late because of a deliberate hold fail the health check: a pause or
+    #: cap for one tenant or key, or a pause with an end time.
     holds_fail_health: bool = True
     #: Whether ``call_command("pgjobs_health")`` raises ``SystemExit(0)`` instead of returning.
     health_always_exits: bool = True

@@ -112,6 +112,7 @@ class Load:
         moved_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
+        shrunk_for: The worker's memory in bytes, if that has made the pool smaller, or else 0.
     """
 
     size: int
@@ -125,6 +126,7 @@ class Load:
     prefetches: bool = True
     payload_bytes: int = 1
     claimed_at: float = 0.0
+    shrunk_for: int = 0
 
     def note_claim(self) -> None:
         """Note that an ordinary claim has found jobs for this pool."""
@@ -321,10 +323,14 @@ class Capacity:
         return self._open_among(queues, lambda load: load.free > 0)
 
     def slots(self, queue: str) -> dict[str, int]:
-        """Return how many slots a queue has in this worker: ``all`` and ``free``."""
+        """Return a queue's ``all`` and ``free`` slots, and any ``shrunk_for`` of its pools."""
         free = self.free(queue)
-        taken = sum(load.size - load.free for load in self._loads_of(queue))
-        return {"all": taken + free, "free": free}
+        loads = list(self._loads_of(queue))
+        taken = sum(load.size - load.free for load in loads)
+        slots = {"all": taken + free, "free": free}
+        if shrunk_for := max((load.shrunk_for for load in loads), default=0):
+            slots["shrunk_for"] = shrunk_for
+        return slots
 
     def _open_among(
         self, queues: frozenset[str], is_open: Callable[[Load], bool]

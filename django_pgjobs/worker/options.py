@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import ceil
-from pathlib import Path
 from typing import Final
 
 from ..conf import PgJobsSettings, get_shards
@@ -27,6 +24,7 @@ from ..parsing import parse_list, short_repr
 from ..store.connections.backends import read_pool_sizes
 from .extensions import find_extension
 from .pools.pool import pools_wanted
+from .resources import available_cpus, available_memory
 
 #: The weight of a queue that was not given one, and the highest that can be given.
 DEFAULT_WEIGHT: Final = 1
@@ -35,6 +33,11 @@ MAX_WEIGHT: Final = 1000
 #: How many scheduled commands may run at once, however few CPUs there are. It is low because each
 #: takes the memory of the whole project.
 COMMAND_CONCURRENCY: Final = 4
+
+#: The memory to allow for each thread: enough to resize a 12-megapixel photo, and a share of the
+#: worker's own size. That makes three threads in 512 MB, and the usual number from 1,600 MB.
+_BYTES_PER_THREAD: Final = 160 * 2**20
+_USUAL_THREADS: Final = 10
 
 #: The connections of the claimer, finisher and heartbeat.
 _OWN: Final = 3
@@ -50,7 +53,7 @@ class WorkerOptions:
     Attributes:
         queues: The weight of each queue to serve, or None to serve all queues.
         is_strict: Serve the queues strictly in the given order.
-        concurrency: The size of the thread pool.
+        concurrency: The size of the thread pool, unless it has to shrink. See ``sizes``.
         is_concurrency_default: Neither a flag nor a setting has chosen that size.
         async_concurrency: The number of handlers that run concurrently in the event loop.
         pool: The pool for synchronous handlers that do not declare one.
@@ -59,6 +62,8 @@ class WorkerOptions:
         until_empty: Stop when no job is left that could run now.
         shards: The aliases of the shards to serve. Defaults to all.
         steals: Also take jobs from other shards while these have none.
+        memory_bytes: The memory that pools shrink to fit, or None to ignore it.
+        chosen_pools: Those of the thread pool and the event loop whose size must not shrink.
     """
 
     queues: Mapping[str, int] | None
@@ -73,6 +78,8 @@ class WorkerOptions:
     until_empty: bool = False
     shards: Sequence[str] = ()
     steals: bool = False
+    memory_bytes: int | None = None
+    chosen_pools: Sequence[str] = ()
 
     @property
     def stolen_from(self) -> list[str]:
@@ -95,23 +102,46 @@ class WorkerOptions:
         ]
 
     def count_spare_threads(self, registry: Registry) -> int:
-        """Return the number of threads beyond ``concurrency``."""
+        """Return the number of threads beyond the size of the thread pool."""
+        shrunk = self.shrunk_sizes.get(THREADS)
+        settings = replace(self.settings, concurrency=shrunk) if shrunk else self.settings
         pools = read_pool_sizes().values()
-        return count_spare_threads(
-            self.settings, pools, registry, is_default=self.is_concurrency_default
+        spare = count_spare_threads(
+            settings, pools, registry, is_default=self.is_concurrency_default
         )
+        # A spare thread may get a job that needs as much memory as the others.
+        return min(spare, 1) if shrunk else spare
 
     def count_threads(self, registry: Registry) -> int:
         """Return how many threads of the worker's own process may hold a Django connection."""
-        threads = self.concurrency + self.count_spare_threads(registry)
+        threads = self.sizes[THREADS] + self.count_spare_threads(registry)
         return count_threads(self.settings, registry, threads)
 
     @property
     def sizes(self) -> dict[str, int]:
-        """The concurrency of each pool, without spare threads.
+        """The concurrency of each pool, without spare threads."""
+        return self._full_sizes | self.shrunk_sizes
 
-        A chosen number of processes is a maximum, so scheduled commands then share that pool.
-        """
+    @property
+    def shrunk_sizes(self) -> dict[str, int]:
+        """The concurrency of those pools whose default size is too large for the memory."""
+        if self.memory_bytes is None:
+            return {}
+        chosen = set(self.chosen_pools)
+        if self.process_concurrency:
+            chosen.add(PROCESSES)
+        if self.settings.process_concurrency:
+            chosen |= CHILD_POOLS
+        full = self._full_sizes
+        return {
+            pool: size
+            for pool, size in _fit_pools(self.memory_bytes).items()
+            if pool not in chosen and size < full.get(pool, 0)
+        }
+
+    @property
+    def _full_sizes(self) -> dict[str, int]:
+        # A chosen number of processes is a maximum, so scheduled commands then share that pool.
         processes = self.process_concurrency or self.settings.process_concurrency
         commands = self.command_concurrency
         if not processes:
@@ -161,38 +191,17 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     return own + options.count_threads(registry) + children
 
 
-# How many CPUs a worker may use: those of the machine, or its container's share of them.
-#
-# A CPU limit is a quota of the process's control group (cgroup), which ``os.cpu_count()`` ignores.
+def share_memory(settings: PgJobsSettings, workers: int = 1) -> int | None:
+    """Return the bytes that each of several workers may use, if default pool sizes follow that."""
+    memory = available_memory() if settings.follow_memory_limit else None
+    return None if memory is None else memory // workers
 
 
-def available_cpus(*, follows_limit: bool, root: Path = Path("/")) -> int:
-    """Return how many CPUs this process may use. ``root`` contains ``proc`` and ``sys``."""
-    cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-    limits = map(_read_limit, _cgroups(root)) if follows_limit else ()
-    return min([cpus or 1, *filter(None, limits)])
-
-
-def _cgroups(root: Path) -> Iterator[Path]:
-    """Yield the folders of this process's cgroup and its ancestors, whose limits apply too.
-
-    Only the top one may exist, because a container can have its own cgroup mounted there.
-    """
-    with suppress(OSError, ValueError):
-        for line in (root / "proc/self/cgroup").read_text(encoding="utf-8").splitlines():
-            _, controllers, name = line.split(":", 2)
-            # Version 2 has one hierarchy, without a name.
-            if not controllers or "cpu" in controllers.split(","):
-                mount = root / "sys/fs/cgroup" / ("cpu" if controllers else "")
-                own = Path(name.lstrip("/"))
-                yield from (mount / group for group in (own, *own.parents))
-
-
-def _read_limit(cgroup: Path) -> int | None:
-    """Return a cgroup's limit, rounded up to whole CPUs. Without one, the quota is max or -1."""
-    for files in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
-        with suppress(OSError, ValueError):
-            text = " ".join((cgroup / name).read_text(encoding="ascii") for name in files)
-            quota, period = map(int, text.split())
-            return ceil(quota / period) if quota > 0 else None
-    return None
+def _fit_pools(memory_bytes: int) -> dict[str, int]:
+    """Return the largest default size of each pool. There is none with room for ten threads."""
+    threads = max(1, memory_bytes // _BYTES_PER_THREAD)
+    if threads >= _USUAL_THREADS:
+        return {}
+    # A process also loads the whole project, and an async handler mostly waits.
+    processes = ceil(threads / 2)
+    return {THREADS: threads, ASYNC: 10 * threads, PROCESSES: processes, COMMANDS: processes}

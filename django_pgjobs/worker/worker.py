@@ -24,7 +24,7 @@ from random import Random, SystemRandom
 from time import monotonic
 from typing import ClassVar, Final
 
-from ..definitions.pools import ASYNC
+from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
 from ..sentry import require_scrubbing
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
@@ -105,6 +105,9 @@ class Worker:
             prefetches=settings.prefetch,
             occasional=self._routing.occasional_pools(),
         )
+        self._shrunk = sorted(wanted & options.shrunk_sizes.keys(), reverse=True)
+        for name in self._shrunk:
+            self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
@@ -184,12 +187,7 @@ class Worker:
         """
         if not self._prepare_process():
             return ExitReason.ASKED if self.is_stopping else ExitReason.FAILED
-        logger.info(
-            "worker started: worker=%s queues=%s concurrency=%s",
-            self.worker_id,
-            ",".join(self._feeds[0].order.names),
-            self._options.concurrency,
-        )
+        self._log_start()
         with thread_deaths(lambda: self._stops.put(ExitReason.FAILED)):
             self._start()
             reason = self._exit_reason = self._wait_for_reason()
@@ -208,6 +206,16 @@ class Worker:
         if self._options.until_empty and reason is ExitReason.ASKED and self._deaths:
             return ExitReason.JOBS_DIED
         return reason
+
+    def _log_start(self) -> None:
+        loads = self._capacity.loads
+        message = "worker started: worker=%s queues=%s concurrency=%s"
+        values = [self.worker_id, ",".join(self._feeds[0].order.names), loads[THREADS].size]
+        if self._shrunk:
+            message += " (default pool sizes were reduced to fit %s MB of memory: %s)"
+            values.append((self._options.memory_bytes or 0) // 2**20)
+            values.append(" ".join(f"{name}={loads[name].size}" for name in self._shrunk))
+        logger.info(message, *values)
 
     def _prepare_process(self) -> bool:
         return prepare_process(lambda: self.is_stopping)

@@ -17,7 +17,7 @@ from celery import signals
 from celery.exceptions import SoftTimeLimitExceeded
 
 from ...definitions.attempts.context import running_job
-from ...definitions.pools import PROCESSES
+from ...definitions.pools import PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...worker.extensions import LimitTime, installed
 from ...worker.options import WorkerOptions
@@ -76,6 +76,8 @@ class CeleryExtension:
         if concurrency and not in_processes and options.is_concurrency_default:
             # A number that was meant for greenlets may be far too many threads.
             most = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
+            if concurrency <= most:
+                options = replace(options, chosen_pools=[*options.chosen_pools, THREADS])
             options = replace(
                 options, concurrency=min(concurrency, most), is_concurrency_default=False
             )

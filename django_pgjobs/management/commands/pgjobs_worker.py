@@ -11,9 +11,9 @@ from django.core.management.base import CommandError
 
 from ...celery.discovery import prepare_worker
 from ...celery.moving.checks import TASKS_TAG
-from ...conf import get_settings, has_concurrency
-from ...definitions.pools import PROCESSES, THREADS
-from ...worker.options import WorkerOptions, parse_queues
+from ...conf import get_settings, has_concurrency, is_set
+from ...definitions.pools import ASYNC, PROCESSES, THREADS
+from ...worker.options import WorkerOptions, parse_queues, share_memory
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
@@ -124,6 +124,8 @@ class Command(ServiceCommand):
             until_empty=options["until_empty"],
             shards=chosen_shards(options),
             steals=options["steal"],
+            memory_bytes=share_memory(settings, options["processes"] or 1),
+            chosen_pools=_list_chosen_pools(options),
         )
         if is_trial():
             return None
@@ -137,6 +139,11 @@ class Command(ServiceCommand):
             )
         start_liveness()
         return supervise(options["processes"], worker_options, maintains=options["maintain"])
+
+
+def _list_chosen_pools(options: dict[str, Any]) -> list[str]:
+    names = {THREADS: "concurrency", ASYNC: "async_concurrency"}
+    return [pool for pool, name in names.items() if options[name] or is_set(name.upper())]
 
 
 def _check_reload(options: dict[str, Any]) -> None:

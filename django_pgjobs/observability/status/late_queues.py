@@ -97,13 +97,25 @@ def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str]:
         yield from _explain_cap(occupancy.cap)
     elif queue.is_busy:
         yield from _explain_holders(queue, occupancy.holders, occupancy.holder_caps)
-        text = _("Worker slots are busy (%(slots)s in total). Start more workers.")
-        yield text % {"slots": queue.slots}
+        yield _explain_slots(queue)
         yield _("If this wait is expected, raise the queue's target.")
     else:
         yield _(
             "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
         )
+
+
+def _explain_slots(queue: QueueState) -> str:
+    if queue.shrunk_for is None:
+        text = _("Worker slots are busy (%(slots)s in total). Start more workers.")
+        return text % {"slots": queue.slots}
+    # Another worker in the same memory would only bring the OOM killer.
+    text = _(
+        "Worker slots are busy (%(slots)s in total). A worker has fewer slots than usual, because "
+        "it has only %(megabytes)d MB of memory. Give it more memory, or set its concurrency if "
+        "its jobs need little."
+    )
+    return text % {"slots": queue.slots, "megabytes": queue.shrunk_for // 2**20}
 
 
 def _explain_cap(cap: TenantCap) -> Iterator[str]:

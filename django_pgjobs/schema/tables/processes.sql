@@ -7,6 +7,7 @@ CREATE UNLOGGED TABLE job_workers (
     concurrency         integer     NOT NULL,
     running             integer     NOT NULL DEFAULT 0,
     -- {"email": {"all": 10, "free": 3}}: jobs of a queue cannot use the pools that run none of them.
+    -- A queue also has "shrunk_for", the worker's memory in bytes, if that has reduced the size of one of its pools.
     slots               jsonb       NOT NULL DEFAULT '{}',
     started_at          timestamptz NOT NULL,
     heartbeat_at        timestamptz NOT NULL,

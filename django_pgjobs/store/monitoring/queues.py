@@ -29,6 +29,7 @@ class QueueState:
         paused_for: the time since the queue was paused.
         oldest_ungated_age: the same age among the jobs that have not waited for a limit or group.
         free: how many of the slots were free at the workers' last heartbeats.
+        shrunk_for: the least memory, in bytes, of a worker that has reduced its slots to fit.
     """
 
     queue_name: str
@@ -46,6 +47,7 @@ class QueueState:
     paused_for: timedelta | None = None
     oldest_ungated_age: timedelta | None = None
     free: int = 0
+    shrunk_for: int | None = None
 
     @property
     def is_busy(self) -> bool:

@@ -94,7 +94,8 @@ served AS (
         count(*) FILTER (WHERE NOT job_workers.is_draining) AS workers,
         count(*) FILTER (WHERE job_workers.is_draining) AS draining,
         sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency)) AS slots,
-        sum(coalesce((job_workers.slots -> queue.queue_name -> 'free')::integer, job_workers.concurrency - job_workers.running)) AS free
+        sum(coalesce((job_workers.slots -> queue.queue_name -> 'free')::integer, job_workers.concurrency - job_workers.running)) AS free,
+        min((job_workers.slots -> queue.queue_name -> 'shrunk_for')::bigint) AS shrunk_for
     FROM job_workers
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queue (queue_name)
     WHERE job_workers.heartbeat_at > clock_timestamp() - %(unresponsive_after)s::interval
@@ -117,6 +118,7 @@ SELECT names.queue_name,
     coalesce(served.draining, 0)::integer AS draining,
     coalesce(served.slots, 0)::integer AS slots,
     coalesce(served.free, 0)::integer AS free,
+    served.shrunk_for,
     coalesce(queue_config.target, %(target)s::interval) AS target,
     coalesce(queue_config.paused_by, '') AS paused_by,
     coalesce(queue_config.pause_reason, '') AS pause_reason,
