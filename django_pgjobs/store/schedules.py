@@ -92,6 +92,22 @@ class LateSchedule:
     problem: str
 
 
+@dataclass(frozen=True, slots=True)
+class UnplannedSchedule:
+    """A new or edited schedule whose next time the scheduler has yet to work out.
+
+    Attributes:
+        handled_until: scheduled times at or before this time never fire.
+        now: the server's clock.
+    """
+
+    id: int
+    cron_expression: str
+    timezone: str
+    handled_until: datetime
+    now: datetime
+
+
 def lock_due_schedules(
     connection: Executor, *, limit: int, now: datetime | None = None
 ) -> list[DueSchedule]:
@@ -216,3 +232,9 @@ def list_late_schedules(
     """Return schedules that have not fired in time."""
     params = {"late_after": late_after, "limit": limit, "now": now}
     return fetch_rows(connection, "observe/list_late_schedules", params, LateSchedule)
+
+
+def list_unplanned_schedules(connection: Executor, ids: Sequence[int]) -> list[UnplannedSchedule]:
+    """Return those of the given schedules that have no next time yet."""
+    params = {"ids": list(ids)}
+    return fetch_rows(connection, "schedules/list_unplanned_schedules", params, UnplannedSchedule)

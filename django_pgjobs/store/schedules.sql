@@ -304,6 +304,22 @@ WHERE lower(substring(cron_schedules.tenant_key FROM ':(.*)')) = lower(erased.ke
 RETURNING slot_at
 
 
+-- schedules/list_unplanned_schedules: find which of the given schedules have no next time yet.
+--
+-- ids  bigint[]  the schedules; at least one
+--
+-- Returns `id`, the columns that decide when each is first due, and the server's `now`.
+-- Index   the primary key
+SELECT cron_schedules.id,
+    cron_schedules.cron_expression,
+    cron_schedules.timezone,
+    greatest(cron_schedules.active_since, cron_schedules.last_slot_at) AS handled_until,
+    statement_timestamp() AS now
+FROM cron_schedules
+WHERE cron_schedules.id = ANY (%(ids)s::bigint[])
+    AND cron_schedules.next_run_at IS NULL
+
+
 -- observe/list_late_schedules: list the schedules that are overdue or cannot fire.
 --
 -- late_after  interval     measured from the scheduled time

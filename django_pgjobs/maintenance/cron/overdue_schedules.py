@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
 import psycopg
 
 from ... import signals
+from ...definitions.schedules.timetables import read_timetable
+from ...exceptions import InvalidSchedule
 from ...policies import ON_TIME
-from ...store.schedules import LateSchedule, list_late_schedules
+from ...store.schedules import (
+    LateSchedule,
+    UnplannedSchedule,
+    list_late_schedules,
+    list_unplanned_schedules,
+)
 from ..service import Report
 
 
@@ -29,12 +36,39 @@ class ScheduleWatch:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Report schedules that have become late since the last run."""
-        late = list_late_schedules(connection, late_after=ON_TIME, limit=batch_size)
+        late = _list_overdue(connection, batch_size)
         new = [schedule for schedule in late if _key(schedule) not in self._reported]
         for schedule in new:
             signals.schedule_late.send_robust(ScheduleWatch, schedule=schedule)
         self._reported = {_key(schedule) for schedule in late}
         return Report(touched=[schedule.name for schedule in new])
+
+
+def _list_overdue(connection: psycopg.Connection[Any], limit: int) -> list[LateSchedule]:
+    """Return the schedules that have missed a scheduled time, or cannot fire."""
+    listed = list_late_schedules(connection, late_after=ON_TIME, limit=limit)
+    late = {schedule.id: schedule for schedule in listed}
+    # Until the scheduler has seen a schedule, it is listed as due since it was created.
+    ids = [schedule.id for schedule in listed if not schedule.problem]
+    if not ids:
+        return listed
+    for unplanned in list_unplanned_schedules(connection, ids):
+        due_at = _first_due_at(unplanned)
+        late_by = unplanned.now - due_at
+        if late_by > ON_TIME:
+            late[unplanned.id] = replace(late[unplanned.id], due_at=due_at, late_by=late_by)
+        else:
+            del late[unplanned.id]
+    return list(late.values())
+
+
+def _first_due_at(schedule: UnplannedSchedule) -> datetime:
+    try:
+        timetable = read_timetable(schedule.cron_expression, schedule.timezone)
+        return timetable.next(schedule.handled_until).at
+    except InvalidSchedule:
+        # It will never fire, so it stays on the list.
+        return schedule.handled_until
 
 
 def _key(schedule: LateSchedule) -> tuple[int, datetime]:

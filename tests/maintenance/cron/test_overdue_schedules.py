@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -79,3 +79,58 @@ def test_schedules_that_stay_late_for_the_same_time_are_each_reported_once(conne
         watch.run_once(connection, batch_size=10)
 
     assert [name for name, _ in heard] == ["a", "b", "c"]
+
+
+def create_daily(*, last_time_ago, created_ago):
+    """Create a schedule that the scheduler has not seen, and return its last scheduled time."""
+    now = factories.server_now()
+    last_time = (now - last_time_ago).astimezone(UTC).replace(second=0, microsecond=0)
+    factories.CronScheduleFactory(
+        name="nightly",
+        cron_expression=f"{last_time.minute} {last_time.hour} * * *",
+        timezone="UTC",
+        active_since=now - created_ago,
+    )
+    return last_time
+
+
+def test_a_new_schedule_that_was_never_due_is_not_late(connection, heard):
+    create_daily(last_time_ago=60 * MINUTE, created_ago=7 * MINUTE)
+
+    assert ScheduleWatch().run_once(connection, batch_size=10).touched == []
+    assert heard == []
+
+
+def test_an_edited_schedule_that_has_run_on_time_is_not_late(connection, heard):
+    last_time = create_daily(last_time_ago=60 * MINUTE, created_ago=9_000 * MINUTE)
+    CronSchedule.objects.update(last_slot_at=last_time)
+
+    assert ScheduleWatch().run_once(connection, batch_size=10).touched == []
+
+
+def test_a_new_schedule_that_missed_its_first_time_is_late(connection, heard):
+    create_daily(last_time_ago=5 * MINUTE, created_ago=60 * MINUTE)
+
+    ScheduleWatch().run_once(connection, batch_size=10)
+
+    assert heard == [("nightly", "")]
+
+
+def test_a_new_schedule_is_late_since_its_first_time(connection, caplog):
+    first_time = create_daily(last_time_ago=5 * MINUTE, created_ago=60 * MINUTE)
+
+    ScheduleWatch().run_once(connection, batch_size=10)
+
+    (record,) = caplog.records
+    _, _, due_at, late_by, _ = record.args
+    assert datetime.fromisoformat(due_at) == first_time
+    assert 5 * MINUTE <= late_by < 30 * MINUTE
+
+
+def test_a_new_schedule_with_an_unknown_time_zone_is_late(connection, heard):
+    created_at = factories.server_now() - 7 * MINUTE
+    factories.CronScheduleFactory(name="nightly", timezone="Nowhere/Land", active_since=created_at)
+
+    ScheduleWatch().run_once(connection, batch_size=10)
+
+    assert heard == [("nightly", "")]
