@@ -23,7 +23,7 @@ from django.core.management import call_command
 from .databases import server
 from .llm import mock_llm
 from .mail import MailCatcher, mail_catcher
-from .processes import command, stop_on_terminate, use, website
+from .processes import command, stop_on_terminate, use, wait_until, website
 
 if TYPE_CHECKING:
     from .day import Day
@@ -65,6 +65,7 @@ def _serve(catcher: MailCatcher) -> None:
         worker = started.enter_context(
             command("pgjobs_worker", "--maintain", log=logs / "worker.log")
         )
+        _wait_for_start(worker)
         day.start()
         site = started.enter_context(website(logs / "website.log", port=PORT))
         print(f"\n  The shop    {site}/")
@@ -72,6 +73,14 @@ def _serve(catcher: MailCatcher) -> None:
         print(f"  Its logs    {logs}/   including the email sent to customers")
         print("  Stop        Ctrl-C\n", flush=True)
         _simulate(day, catcher, worker, logs)
+
+
+def _wait_for_start(worker: Popen[bytes]) -> None:
+    """Wait until the worker runs or exits. An earlier enqueue would warn that there is none."""
+    from django_pgjobs.models import JobWorker  # noqa: PLC0415 - needs the app registry
+
+    registered = JobWorker.objects.filter(pid=worker.pid)
+    wait_until(lambda: worker.poll() is not None or registered.exists(), "the worker", seconds=120)
 
 
 def _make_superuser() -> str:

@@ -32,6 +32,7 @@ def shop(database):
         cwd=CHECKOUT,
         env={**environment, "DATABASE_URL": database},
         stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         text=True,
     ) as process:
         yield process
@@ -41,6 +42,7 @@ def shop(database):
 def read_until(lines, pattern):
     """Return the groups of the first line that matches."""
     for line in lines:
+        assert "No worker is running" not in line
         if found := re.search(pattern, line):
             return found.groups()
     raise AssertionError(f"There is no line like {pattern!r}.")
