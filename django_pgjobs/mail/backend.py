@@ -7,9 +7,10 @@ import inspect
 import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext, suppress
+from contextlib import ExitStack, suppress
 from contextvars import copy_context
 from copy import copy
+from functools import partial
 from traceback import walk_stack
 from typing import Any, Final, TypeVar
 
@@ -26,6 +27,8 @@ from django.views.decorators.debug import sensitive_variables
 from .. import JobRequest, PreparedJob, enqueue_many
 from ..conf import get_settings
 from ..exceptions import EnqueueError, PayloadTooLarge
+from ..producer.transactions import after_commits, list_transactions
+from ..shards import shard_for
 from .attributes import OF_SENDGRID
 from .backlog import has_bulk_mail
 from .delivery import create_backend, send_bulk_email, send_email
@@ -93,7 +96,7 @@ class EmailBackend(BaseEmailBackend):
                 self._prepare(message, backend, len(messages), outranks_bulk=outranks_bulk)
                 for message in messages
             ]
-            self._query(lambda: enqueue_many(jobs))
+            self._query(lambda: self._insert(jobs))
         except (DatabaseError, EnqueueError):
             if not self.fail_silently:
                 raise
@@ -101,13 +104,35 @@ class EmailBackend(BaseEmailBackend):
             return 0
         return len(jobs)
 
+    def _insert(self, jobs: list[PreparedJob]) -> None:
+        busy = list_transactions() if self.fail_silently and get_settings().shards else []
+        now: list[PreparedJob] = []
+        later: list[PreparedJob] = []
+        for job in jobs:
+            if busy and shard_for(tenant=job.row.tenant_id, queue=job.row.queue) not in busy:
+                later.append(job)
+            else:
+                now.append(job)
+        if now:
+            enqueue_many(now)
+        if later:
+            # Their shards can't join the transaction, and a silent caller wouldn't see a refusal.
+            after_commits(busy, partial(self._insert_after_commit, later))
+
+    def _insert_after_commit(self, jobs: list[PreparedJob]) -> None:
+        try:
+            enqueue_many(jobs)
+        except (DatabaseError, EnqueueError):
+            logger.exception("Could not enqueue %d email(s)", len(jobs))
+
     def _query(self, function: Callable[[], _T]) -> _T:
         """Call a function that uses the database, also from an event loop."""
 
         def call() -> _T:
             # A silenced error must leave the caller's transaction usable.
-            database = get_settings().database
-            with transaction.atomic(database) if self.fail_silently else nullcontext():
+            with ExitStack() as savepoints:
+                for alias in _databases_to_protect() if self.fail_silently else ():
+                    savepoints.enter_context(transaction.atomic(alias))
                 return function()
 
         try:
@@ -147,6 +172,12 @@ class EmailBackend(BaseEmailBackend):
                 size=error.size,
                 limit=error.limit,
             ) from None
+
+
+def _databases_to_protect() -> list[str]:
+    conf = get_settings()
+    # On shards, routing would take a transaction of ours for the caller's.
+    return list_transactions() if conf.shards else [conf.database]
 
 
 def _may_follow_bulk_mail() -> bool:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 
-from django.db import DEFAULT_DB_ALIAS, connections
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
 
 from ..conf import get_shards
 from ..exceptions import EnqueueError
@@ -16,7 +17,7 @@ def check_transactions(aliases: Iterable[str], what: str = "job") -> None:
     Raises:
         EnqueueError: the caller has a transaction, but not on one of these shards.
     """
-    busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if has_transaction(alias)]
+    busy = list_transactions()
     for alias in aliases:
         if busy and alias not in busy:
             raise EnqueueError(
@@ -25,6 +26,25 @@ def check_transactions(aliases: Iterable[str], what: str = "job") -> None:
                 f"queue, or make this call in transaction.atomic(using={alias!r}) or in "
                 f"transaction.on_commit(..., using={busy[0]!r})."
             )
+
+
+def list_transactions() -> list[str]:
+    """Return the databases, among the shards and ``default``, that have an open transaction."""
+    aliases = dict.fromkeys([*get_shards(), DEFAULT_DB_ALIAS])
+    return [alias for alias in aliases if has_transaction(alias)]
+
+
+def after_commits(aliases: Iterable[str], function: Callable[[], object]) -> None:
+    """Call a function once the transactions on all of these databases have committed."""
+    waiting = set(aliases)
+
+    def note_commit(alias: str) -> None:
+        waiting.discard(alias)
+        if not waiting:
+            function()
+
+    for alias in list(waiting):
+        transaction.on_commit(partial(note_commit, alias), using=alias)
 
 
 def has_transaction(alias: str) -> bool:

@@ -1,0 +1,105 @@
+"""System checks of setups that refuse an email, whose sender may be a library.
+
+Django's password reset only logs the error, and its call can't be edited to follow the advice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from django.conf import settings
+from django.core.checks import CheckMessage, Tags, Warning, register
+from django.core.exceptions import ImproperlyConfigured
+from django.db import DEFAULT_DB_ALIAS, connections
+from django.utils.module_loading import import_string
+
+from ..conf import first_shard, get_settings, get_shards
+
+
+@register()
+def check_mail_shards(**kwargs: Any) -> list[CheckMessage]:
+    """Warn if each request has a transaction, but not on a shard that gets mail."""
+    try:
+        shards = get_shards() if get_settings().shards else {}
+    except ImproperlyConfigured:
+        # check_settings reports this.
+        return []
+    atomic = [
+        alias
+        for alias in (*shards, DEFAULT_DB_ALIAS)
+        if connections.settings.get(alias, {}).get("ATOMIC_REQUESTS")
+    ]
+    if not (shards and atomic):
+        return []
+    return [
+        Warning(
+            f"DATABASES[{atomic[0]!r}] has ATOMIC_REQUESTS, but email goes to the shard "
+            f"{alias!r}. Sending it from a view raises EnqueueError, so a password reset is lost.",
+            hint=f"Set ATOMIC_REQUESTS on {alias!r} too, or send mail through a queue that is in "
+            "the QUEUES of a shard that has it.",
+            id="pgjobs.W050",
+        )
+        for alias in _shards_of_mail()
+        if alias not in atomic and _queues_mail()
+    ]
+
+
+@register(Tags.database, deploy=True)
+def check_mail_tenant(databases: Sequence[str] | None = None, **kwargs: Any) -> list[CheckMessage]:
+    """Warn if row-level security limits this role to a tenant that mail doesn't get."""
+    # Checks query the database only on request.
+    from ..store.monitoring.server import list_hidden_tables  # noqa: PLC0415
+
+    try:
+        shards = get_shards()
+    except ImproperlyConfigured:
+        return []
+    if get_settings().current_tenant is not None:
+        return []
+    return [
+        Warning(
+            f"Row-level security limits DATABASES[{alias!r}] to one tenant's jobs, but email gets "
+            "no tenant. The policy refuses it, so a password reset is lost.",
+            hint="Set PGJOBS['CURRENT_TENANT'] to a function that returns the request's tenant.",
+            id="pgjobs.W051",
+        )
+        for alias in databases or ()
+        if alias in shards
+        and connections[alias].vendor == "postgresql"
+        and list_hidden_tables(connections[alias], ["jobs_active"])
+        and _queues_mail()
+    ]
+
+
+def _shards_of_mail() -> list[str]:
+    """Return the shards that can get an email whose sender passes no options."""
+    conf = get_settings()
+    shards = get_shards()
+    options = conf.email_options or {}
+    queue = options.get("queue", conf.email_queue) or conf.default_queue
+    if pinned := [alias for alias, shard in shards.items() if queue in shard.queues]:
+        return pinned
+    if conf.current_tenant is None:
+        return [first_shard()]
+    # The routing function isn't called, because it may run a query.
+    return [
+        alias
+        for alias, shard in shards.items()
+        if alias == first_shard() or shard.tenants or conf.shard_of_tenant
+    ]
+
+
+def _queues_mail() -> bool:
+    """Return whether the project uses our backend or a subclass. This imports its backends."""
+    if mailers := getattr(settings, "MAILERS", None):
+        paths = [mailer["BACKEND"] for mailer in mailers.values() if "BACKEND" in mailer]
+    else:
+        paths = [settings.EMAIL_BACKEND]
+    for path in paths:
+        # The first email reports a backend that can't be imported.
+        with suppress(ImportError, ImproperlyConfigured):
+            if hasattr(import_string(path), "create_real_backend"):
+                return True
+    return False
