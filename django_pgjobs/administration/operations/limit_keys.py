@@ -127,8 +127,9 @@ def _wake(gate: str) -> None:
 def _require_table(alias: str) -> None:
     if not may_override_keys(connections[alias]):
         raise OperationError(
-            f"This database role can't override a limit for one tenant or key on {alias!r}. Run "
-            "migrate, and then the script from pgjobs_roles."
+            f"This database role can't override a limit for one tenant or key on {alias!r}. That "
+            "takes the role of pgjobs_roles --admin. If this is that role, run migrate, and then "
+            "the script from pgjobs_roles again."
         )
 
 
