@@ -40,6 +40,7 @@ from ..access.tenants import is_own
 from ..access.visibility import require_all_rows
 from ..cron.schedule_columns import shard_of_schedule
 from .limit_keys import copy_overrides
+from .limit_pauses import find_lifted_pauses
 from .reasons import check_reason
 from .selection import BATCH, batched
 
@@ -191,6 +192,7 @@ class TenantMove:
             for name in sorted(_paused_jobs(self.source) - _paused_jobs(self.target))
             if jobs.filter(job_name=name).exists()
         ]
+        stops += [f"limit {name!r} is at 0" for name in find_lifted_pauses(jobs, self.target)]
         opened_there = _opened_manually(self.target)
         stops += [
             f"circuit breaker {name!r} was opened manually"

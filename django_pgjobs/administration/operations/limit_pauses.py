@@ -1,0 +1,73 @@
+"""Find the limits that an operator has set to 0 on one shard, and the jobs that they hold."""
+
+from __future__ import annotations
+
+from django.db import connections
+from django.db.models import Q, QuerySet, TextField
+from django.db.models.functions import Cast
+
+from ...definitions.definition import JobDefinition
+from ...definitions.gates.keys import split_key
+from ...definitions.gates.limits import Limit
+from ...definitions.registry import registry
+from ...models import ActiveJob
+from ...models import Limit as StoredLimit
+from ...models.internal import LimitOverride
+from ...schema.gate_names import LIMIT
+from ...store.gates.overrides import may_override_keys
+
+
+def find_lifted_pauses(jobs: QuerySet[ActiveJob], target: str) -> list[str]:
+    """Return each ``name`` or ``name/key`` that pauses one of the jobs, but not on ``target``."""
+    there = _read_pauses(target)
+    return [
+        subject
+        for subject in sorted(_read_pauses(jobs.db) - there)
+        if subject.partition("/")[0] not in there and _holds_any(subject, jobs)
+    ]
+
+
+def _read_pauses(alias: str) -> set[str]:
+    """Return the paused limits and keys, except those of one tenant, which move with it."""
+    limits = StoredLimit.objects.using(alias)
+    paused = limits.filter(Q(at_a_time_override=0) | Q(per_period_override=0))
+    subjects = set(paused.values_list("name", flat=True))
+    if not may_override_keys(connections[alias]):
+        return subjects
+    overrides = LimitOverride.objects.using(alias).filter(Q(concurrency=0) | Q(per_period=0))
+    for gate in overrides.values_list("gate", flat=True):
+        tenant_id, _arguments = split_key(gate.partition("/")[2])
+        if tenant_id is None:
+            subjects.add(gate.removeprefix(LIMIT))
+    return subjects
+
+
+def _holds_any(subject: str, jobs: QuerySet[ActiveJob]) -> bool:
+    name, _, key = subject.partition("/")
+    gate = LIMIT + subject
+    is_blocked = Q(held_by=gate) if key else Q(held_by=gate) | Q(held_by__startswith=f"{gate}/")
+    if jobs.filter(is_blocked).exists():
+        return True
+    # A job that no worker has claimed yet names no gate.
+    for job_name in jobs.order_by().values_list("job_name", flat=True).distinct():
+        definition = registry.load(job_name)
+        if definition is None:
+            continue
+        for limit in definition.limits:
+            named = jobs.filter(job_name=job_name)
+            if limit.name == name and (not key or _has_gate(named, definition, limit, gate)):
+                return True
+    return False
+
+
+def _has_gate(
+    jobs: QuerySet[ActiveJob], definition: JobDefinition, limit: Limit, gate: str
+) -> bool:
+    if definition.upcast and jobs.filter(payload_version__lt=definition.payload_version).exists():
+        # Their keys are known only after the upcast, so any of them may be the paused one.
+        return True
+    rows = jobs.values_list("tenant_id", Cast("payload", TextField()))
+    return any(
+        limit.gate_of(tenant_id, definition.encoded_arguments(payload)) == gate
+        for tenant_id, payload in rows.iterator()
+    )

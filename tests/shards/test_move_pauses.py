@@ -1,0 +1,111 @@
+"""A tenant's move lifts no pause of a limit, and no other tenant's pause prevents it."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs import Limit
+from django_pgjobs.exceptions import OperationError
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import TenantMove, change_limit
+from django_pgjobs.shards import on_shard
+from django_pgjobs.testing import run_jobs
+
+from .conftest import ABROAD, layout
+
+pytestmark = pytest.mark.usefixtures("shards")
+
+EXPORTS = Limit("exports", concurrency=1, by="account")
+CRM = Limit("crm", concurrency=1, per_tenant=True)
+
+
+@pytest.fixture(autouse=True)
+def export(shards, declare):
+    @declare(name="export", limits=[EXPORTS, CRM])
+    def export(account): ...
+
+    @declare(name="pay", limits=[Limit("payments", concurrency=1)])
+    def pay(): ...
+
+    export.using(tenant=ABROAD).enqueue(3)
+    pay.using(tenant=ABROAD + 1).enqueue()
+    return export
+
+
+@pytest.fixture
+def move(settings):
+    def move():
+        settings.PGJOBS = layout()
+        return TenantMove(None, ABROAD, source="eu", target="home").run().unfinished
+
+    return move
+
+
+def change_on_source(name, **options):
+    """Change a limit, as before the target was added."""
+    with on_shard("eu"):
+        change_limit(name, **options)
+
+
+def exports_run():
+    return [job.name for job in run_jobs()].count("export")
+
+
+@pytest.mark.parametrize("number", ["concurrency", "per_period"])
+@pytest.mark.parametrize("scope", [{}, {"key": 3}], ids=["all", "key"])
+def test_a_move_is_refused_until_the_target_has_the_pause(move, scope, number):
+    change_on_source("exports", **scope, **{number: 0})
+
+    with pytest.raises(OperationError, match="'exports"):
+        move()
+
+    change_limit("exports", **scope, **{number: 0})
+    assert move() == 1
+    assert exports_run() == 0
+
+
+@pytest.mark.parametrize("scope", [{}, {"key": 3}], ids=["all", "key"])
+def test_a_blocked_job_counts_without_its_code(move, scope):
+    change_on_source("exports", concurrency=0, **scope)
+    assert exports_run() == 0
+    ActiveJob.objects.using("eu").update(job_name="of another codebase")
+
+    with pytest.raises(OperationError, match="'exports"):
+        move()
+
+
+def test_a_job_whose_key_needs_an_upcast_counts(move, declare):
+    @declare(name="new", limits=[EXPORTS], payload_version=2, upcast=lambda version, old: old)
+    def new(account): ...
+
+    ActiveJob.objects.using("eu").update(job_name="new", payload={"old_name": 3})
+    change_on_source("exports", key=3, concurrency=0)
+
+    with pytest.raises(OperationError, match="'exports/3'"):
+        move()
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "runs"),
+    [
+        ("payments", {"concurrency": 0}, 1),
+        ("exports", {"concurrency": 2}, 1),
+        ("exports", {"key": 3, "concurrency": 2}, 1),
+        ("exports", {"key": 30, "concurrency": 0}, 1),
+        ("crm", {"tenant": ABROAD + 1, "concurrency": 0}, 1),
+        ("crm", {"tenant": ABROAD, "concurrency": 0}, 0),
+    ],
+)
+def test_other_overrides_do_not_prevent_a_move(move, name, options, runs):
+    change_on_source(name, **options)
+
+    assert move() == 1
+    assert exports_run() == runs
+
+
+def test_a_pause_for_all_on_the_target_covers_a_key(move):
+    change_on_source("exports", key=3, concurrency=0)
+    with on_shard("home"):
+        change_limit("exports", concurrency=0)
+
+    assert move() == 1
