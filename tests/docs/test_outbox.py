@@ -62,9 +62,18 @@ def test_an_event_is_signed_after_its_customer_has_changed_their_url(customer, r
     assert ["webhook-signature" in headers for headers, _ in receiver.requests] == [True]
 
 
-def test_nothing_is_sent_for_a_deleted_customer(customer, receiver):
+def test_the_event_of_a_deleted_customer_is_cancelled(customer, receiver):
     (event,) = send(customer.webhook_url, tenant=customer)
     customer.delete()
+
+    wait("1s")
+
+    assert (event.status, receiver.requests) == ("cancelled", [])
+
+
+def test_an_event_is_retried_if_its_customer_cannot_be_read(customer, receiver, monkeypatch):
+    (event,) = send(customer.webhook_url, tenant=customer)
+    monkeypatch.setattr(type(customer), "objects", None)
 
     wait("1s")
 
