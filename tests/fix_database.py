@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from datetime import timedelta
+from functools import cache
 from itertools import count
 from threading import Event
 from time import monotonic
@@ -106,9 +107,12 @@ FIRST_EPOCHS = "SELECT " + ", ".join(
 
 
 @pytest.fixture(scope="session")
-def conninfo(django_db_setup: None) -> str:
+def conninfo(django_db_setup: None) -> Iterator[str]:
     """Return the connection string of the test database, for psycopg."""
-    return conninfo_of("default")
+    conninfo = conninfo_of("default")
+    yield conninfo
+    with psycopg.connect(conninfo, autocommit=True) as connection:
+        _drop_database(connection, f"{connection.info.dbname}_template")
 
 
 @pytest.fixture(scope="session")
@@ -301,23 +305,39 @@ def _extra_partitions(connection: psycopg.Connection[Any]) -> list[str]:
 @contextmanager
 def database(conninfo: str, name: str, *, empty: bool = False) -> Iterator[str]:
     """Create a database with our tables, or an empty one; yield its connection string."""
+    template = "template1" if empty else _migrated_template(conninfo)
+    with psycopg.connect(conninfo, autocommit=True) as connection:
+        full_name = f"{connection.info.dbname}_{name}"
+        _copy_database(connection, template, full_name)
+        try:
+            yield psycopg.conninfo.make_conninfo(conninfo, dbname=full_name)
+        finally:
+            _drop_database(connection, full_name)
+
+
+@cache
+def _migrated_template(conninfo: str) -> str:
+    """Return the name of a database with our tables. Copying it is faster than migrating."""
     from django_pgjobs.migrations._sql import read_migrations
 
     with psycopg.connect(conninfo, autocommit=True) as connection:
-        quoted = sql.Identifier(f"{connection.info.dbname}_{name}")
-        drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(quoted)
-        connection.execute(drop)
-        connection.execute(sql.SQL("CREATE DATABASE {}").format(quoted))
-        address = psycopg.conninfo.make_conninfo(
-            conninfo, dbname=f"{connection.info.dbname}_{name}"
-        )
-        try:
-            with psycopg.connect(address, autocommit=True) as made:
-                for text in [] if empty else read_migrations():
-                    made.execute(text)
-            yield address
-        finally:
-            connection.execute(drop)
+        name = f"{connection.info.dbname}_template"
+        _copy_database(connection, "template1", name)
+    with psycopg.connect(conninfo, dbname=name, autocommit=True) as template:
+        for text in read_migrations():
+            template.execute(text)
+    return name
+
+
+def _copy_database(connection: psycopg.Connection[Any], template: str, name: str) -> None:
+    _drop_database(connection, name)
+    create = sql.SQL("CREATE DATABASE {} TEMPLATE {}")
+    connection.execute(create.format(sql.Identifier(name), sql.Identifier(template)))
+
+
+def _drop_database(connection: psycopg.Connection[Any], name: str) -> None:
+    drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)")
+    connection.execute(drop.format(sql.Identifier(name)))
 
 
 def wait_until_blocked(

@@ -21,6 +21,7 @@ import pytest
 from tests.fix_database import url_of
 from tests.invariants import check_invariants, make_ledger
 from tests.ledger import VARIABLE, Noted, fill_enqueued, fill_executed, read_ledger
+from tests.warm import WarmProcess, can_fork
 
 ROOT = Path(__file__).parent.parent
 
@@ -166,14 +167,17 @@ class Processes:
             **self.environment,
         }
         with log.open("wb") as stream:
-            popen = subprocess.Popen(
-                [*under, sys.executable, "-m", module, *command],
-                cwd=self.code,
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                stdout=stream,
-                stderr=subprocess.STDOUT,
-            )
+            if module == "django" and not under and self.code == ROOT and can_fork(environment):
+                popen = WarmProcess(command, env=environment, log=log)
+            else:
+                popen = subprocess.Popen(
+                    [*under, sys.executable, "-m", module, *command],
+                    cwd=self.code,
+                    env=environment,
+                    stdin=subprocess.DEVNULL,
+                    stdout=stream,
+                    stderr=subprocess.STDOUT,
+                )
         process = Process(popen, log)
         self.started.append(process)
         return process
