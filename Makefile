@@ -11,11 +11,16 @@ READY_FOR_DOCS := $(VENV)/.ready-for-docs
 PIP := $(PYTHON) -m pip --disable-pip-version-check --python $(BIN)/python --quiet
 # Python compiles the few modules that are used, once. Some environments forbid that.
 export PIP_COMPILE := false
+# An older wheel instead of the newest source, which might need a compiler.
+export PIP_PREFER_BINARY := true
 unexport PYTHONDONTWRITEBYTECODE
 PYTEST := $(BIN)/python -m pytest
 
 # Options of pytest, as in: make pytest PYTEST_OPTIONS="-x -k claim"
 PYTEST_OPTIONS ?= -n logical --dist worksteal
+# One part of `make exhaustive`: a number up to PARTS, or a corner of `.ci/run versions`.
+PART :=
+PARTS := 6
 # How many orders of steps `make explore` tries of each scenario, and from which randomness.
 SCHEDULES ?= 400
 SEED ?= 1
@@ -39,9 +44,10 @@ test: $(READY_FOR_TESTS) ## run the quick tests
 
 pytest: test
 
-# Each of the checks uses only one CPU.
+# Each of the checks uses only one CPU. The make of macOS has no --output-sync.
 check: $(READY) ## run the linters and type checkers, and check the migrations
-	$(MAKE) --no-print-directory --keep-going --jobs 2 --output-sync mypy pyright lint migrations
+	$(MAKE) --no-print-directory --keep-going --jobs 2 \
+	    $(addprefix --,$(filter output-sync,$(.FEATURES))) mypy pyright lint migrations
 
 lint: $(READY) ## check style, format, import layers, SQL files and docs
 	$(BIN)/ruff check .
@@ -60,11 +66,16 @@ serve: $(READY_FOR_DEMO) ## open the example shop, with jobs in every state to l
 .PHONY: thorough exhaustive compatibility upgrades docs types mypy pyright migrations
 
 thorough: $(READY) ## run the standard and slow tests, as CI does
-	$(PYTEST) --tier standard,slow $(PYTEST_OPTIONS)
+	$(PYTEST) --tier standard,slow --time-by-folder $(PYTEST_OPTIONS)
 
-exhaustive: $(READY) ## repeat tests at the sizes and versions that CI only samples
-	$(PYTEST) --tier exhaustive $(PYTEST_OPTIONS)
-	.ci/run versions
+exhaustive: $(READY) ## run the tests and versions that CI leaves out; PART=1 runs one part
+ifeq ($(filter py%,$(PART)),)
+	PGJOBS_COLD_STARTS=1 $(PYTEST) --tier exhaustive --time-by-folder \
+	    $(if $(PART),--part $(PART)/$(PARTS)) $(PYTEST_OPTIONS)
+endif
+ifeq ($(filter-out py%,$(PART)),)
+	.ci/run versions $(PART)
+endif
 
 compatibility: $(READY) ## run the last release's quick tests on today's package; TESTS=PATH chooses others
 	$(BIN)/python -m tests.releases.behavior $(if $(COMMIT),--release $(COMMIT)) $(TESTS)
@@ -116,7 +127,7 @@ matrix: $(READY) ## test all supported versions for which there is an interprete
 containers: $(READY) ## lint the Dockerfile, the compose file and the manifests of the example
 	$(BIN)/tox run --quiet -e deploy
 
-audit: $(READY) ## look for known vulnerabilities in what is installed, and for unsafe code
+audit: $(READY) ## look for known vulnerabilities in what we ship, and for unsafe code
 	$(BIN)/tox run --quiet -e audit
 
 sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json

@@ -1,13 +1,15 @@
-"""Select tests by tier with ``--tier``, and divide them among the workers of pytest-xdist."""
+"""Select tests by tier and part, and divide them among the workers of pytest-xdist."""
 
 from __future__ import annotations
 
 import math
 import os
+import re
 from argparse import ArgumentTypeError
 from collections import defaultdict
 from collections.abc import Generator
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 
@@ -24,6 +26,20 @@ def parse_tiers(text: str) -> list[str]:
     return tiers
 
 
+def parse_part(text: str) -> tuple[int, int]:
+    match = re.fullmatch(r"(\d+)/(\d+)", text)
+    if not match or not 1 <= int(match[1]) <= int(match[2]):
+        raise ArgumentTypeError(f"{text!r} is not a part, such as 2/6")
+    return int(match[1]), int(match[2])
+
+
+def is_in_part(test_id: str, part: tuple[int, int]) -> bool:
+    """Return whether a test is in a part. A file stays together, for its costly fixtures."""
+    number, parts = part
+    file = test_id.partition("::")[0]
+    return crc32(file.encode()) % parts == number - 1
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--tier",
@@ -31,6 +47,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         type=parse_tiers,
         default=["quick", "standard", "slow"],
         help=f"run some of {','.join(TIERS)}, or all; defaults to the first three",
+    )
+    parser.addoption(
+        "--part", type=parse_part, default=(1, 1), help="run one part of the files, such as 2/6"
     )
 
 
@@ -57,9 +76,11 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int,
 # After pytest-django has sorted them.
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    tiers = config.option.tiers
-    config.hook.pytest_deselected(items=[item for item in items if tier_of(item) not in tiers])
-    items[:] = [item for item in items if tier_of(item) in tiers]
+    def is_selected(item: pytest.Item) -> bool:
+        return tier_of(item) in config.option.tiers and is_in_part(item.nodeid, config.option.part)
+
+    config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
+    items[:] = filter(is_selected, items)
     if hasattr(config, "workerinput"):
         items[:] = slow_first(items, config.workerinput["workercount"])
 

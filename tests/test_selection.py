@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from argparse import ArgumentTypeError
+from types import SimpleNamespace
+
 import pytest
 
 from django_pgjobs.conf import get_settings
+from tests.fix_selection import is_in_part, parse_part
+from tests.fix_timing import seconds_by_folder
 from tests.suite_settings import base_settings
 from tests.tiers import sample, tier_of
 
@@ -31,6 +36,34 @@ def test_a_sample_leaves_all_but_the_first_case_to_the_exhaustive_tier():
     assert first == (1, 2)
     assert [(case.values, case.id) for case in others] == [((3, 4), None), ((5, 6), "named")]
     assert [case.marks[-1].name for case in others] == ["exhaustive"] * 2
+
+
+def test_each_file_is_whole_in_exactly_one_part():
+    parts = [parse_part(f"{number}/6") for number in range(1, 7)]
+    used = set()
+    for file in (f"tests/test_{number}.py" for number in range(60)):
+        (part,) = (part for part in parts if is_in_part(f"{file}::test_a", part))
+        assert is_in_part(f"{file}::test_b[1]", part)
+        used.add(part)
+
+    assert used == set(parts)
+
+
+@pytest.mark.parametrize("text", ["0/6", "7/6", "2", "two/6"])
+def test_a_part_that_does_not_exist_is_refused(text):
+    with pytest.raises(ArgumentTypeError, match=text):
+        parse_part(text)
+
+
+def test_time_is_added_up_by_top_level_folder():
+    durations = {
+        "tests/mail/test_a.py::test_a[a/b]": 1,
+        "tests/mail/smtp/test_b.py::test_b": 2,
+        "tests/test_c.py::test_c": 4,
+    }
+    reports = [SimpleNamespace(nodeid=name, duration=one) for name, one in durations.items()]
+
+    assert seconds_by_folder(reports) == {"tests/mail": 3, "tests": 4}
 
 
 def test_assigning_the_setting_keeps_the_recommended_values(settings):
