@@ -1,7 +1,7 @@
 """The embedded worker: runs jobs in threads of the web process, for small projects or development.
 
-The worker starts on a process's first request, because threads don't survive a fork. With a
-preforking web server, each process gets its own worker.
+The worker starts on a process's first request, or from a hook of the web server, because threads
+don't survive a fork. With a preforking web server, each process gets its own worker.
 
 The web server owns the process and its signals, and each server ends it differently:
 
@@ -41,9 +41,10 @@ from .observability.database.schema import explain_unusable
 from .producer.guards.mistakes import worker_check
 from .sentry import empty_scope
 from .store.outages import outages_as_operational
+from .terminal import has_log_handlers, log_to_stderr
 from .worker.forks import isolate_forks, terminate_children
 from .worker.monkey_patches import explain_broken_threads
-from .worker.options import COMMAND_CONCURRENCY, WorkerOptions
+from .worker.options import COMMAND_CONCURRENCY, WorkerOptions, share_memory
 from .worker.run.connections.cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.startup import flush_each_line, note_embedding
@@ -56,6 +57,9 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
+#: The default is low, because jobs compete with requests for the CPU.
+_CONCURRENCY: Final = 2
+
 #: The pause before a failed worker is replaced.
 _RESTART_AFTER: Final = timedelta(seconds=5)
 
@@ -64,26 +68,33 @@ _SLACK: Final = 5.0
 
 _UID: Final = "django_pgjobs.embedded"
 
+#: One for each call of ``run_worker_here``. Only the first ever starts.
+_workers: Final[list[EmbeddedWorker]] = []
+
 
 def run_worker_here(
     *,
     queues: Mapping[str, int] | None = None,
-    concurrency: int = 2,
+    concurrency: int | None = None,
     maintains: bool = True,
 ) -> None:
     """Run jobs in threads of this process, starting with its next request.
 
     Call this in ``wsgi.py`` or ``asgi.py``. The worker shuts down gracefully when the process
-    exits or gets SIGTERM.
+    exits or gets SIGTERM. It logs to standard error, unless ``LOGGING`` has a handler for it.
 
     Args:
         queues: The queues to serve, with their weights. Defaults to all queues.
-        concurrency: How many jobs to run at once.
+        concurrency: How many jobs to run at once. Defaults to 2, or to 1 if memory is short and
+            ``PGJOBS["FOLLOW_MEMORY_LIMIT"]`` is on.
         maintains: Whether to also run maintenance: cron schedules, retries of lost jobs and so on.
 
     Raises:
         OperationError: ``concurrency`` is not a positive integer.
     """
+    is_default = concurrency is None
+    if concurrency is None:
+        concurrency = _CONCURRENCY
     if type(concurrency) is not int or concurrency < 1:
         raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
     note_embedding(sys._getframe(1).f_globals)
@@ -100,11 +111,34 @@ def run_worker_here(
         settings=settings,
         process_concurrency=1,
         command_concurrency=min(concurrency, commands),
+        memory_bytes=share_memory(settings, _count_web_processes()) if is_default else None,
     )
     worker = EmbeddedWorker(options, maintains=maintains)
+    _workers.append(worker)
     request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)
     worker.handle_default_sigterm()
     worker.wrap_gunicorn_sigterm()
+
+
+def start_worker() -> None:
+    """Start the worker of ``run_worker_here()`` now, instead of with the next request.
+
+    Call this in gunicorn's ``post_worker_init`` hook, so that jobs and schedules run after a
+    restart even if nobody visits the site. Don't call it in ``wsgi.py``, which a server may load
+    before it forks. If the worker is already running, nothing happens.
+
+    Raises:
+        OperationError: ``run_worker_here()`` has not been called.
+    """
+    if not _workers:
+        raise OperationError(
+            "start_worker() found no worker to start. Call run_worker_here() in wsgi.py, and "
+            "start_worker() after that is loaded, as in gunicorn's post_worker_init hook."
+        )
+    worker = _workers[0]
+    # With --preload, uvicorn's worker class has reset the handler since run_worker_here().
+    worker.handle_default_sigterm()
+    worker.ensure_started()
 
 
 @dataclass(slots=True)
@@ -131,6 +165,8 @@ class EmbeddedWorker:
             self._pid = os.getpid()
         # A job module may apply monkey patches.
         registry.discover()
+        if not has_log_handlers():
+            log_to_stderr()
         if problem := explain_broken_threads():
             logger.error("the embedded worker cannot run jobs. %s", problem)
             return
@@ -271,6 +307,12 @@ class EmbeddedWorker:
         if self._holds_sigterm:
             terminate_children()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+
+def _count_web_processes() -> int:
+    """Return how many processes share the memory. Both gunicorn and uvicorn read this variable."""
+    text = os.environ.get("WEB_CONCURRENCY", "").strip()
+    return max(1, int(text)) if text.isdecimal() else 1
 
 
 def _before_exit(function: Callable[[], None]) -> None:

@@ -27,6 +27,15 @@ def count_for_progress(count: Callable[[], int]) -> int | None:
     return count() if progress_listener.get() and sys.stderr.isatty() else None
 
 
+def has_log_handlers() -> bool:
+    """Return whether any of our loggers has a handler, its own or an ancestor's."""
+    return any(
+        isinstance(logger, logging.Logger) and logger.hasHandlers()
+        for name, logger in list(logging.root.manager.loggerDict.items())
+        if name.partition(".")[0] == "django_pgjobs"
+    )
+
+
 def log_to_stderr(label: str = "") -> None:
     """Log to stderr if our loggers have no handler. ``label`` prefixes each line."""
     logger = logging.getLogger("django_pgjobs")
