@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from django.core.management.base import CommandError
 
 from ..administration.operations.erasure import Person
+from ..administration.privacy.blanks import is_blank
 from ..exceptions import OperationError
 
 #: What exports and people write in an empty cell.
@@ -51,7 +52,11 @@ class ErasureList(NamedTuple):
 
 
 def parse_erasure_list(
-    lines: list[str], *, is_typed: bool, confirmed: Collection[int] = ()
+    lines: list[str],
+    *,
+    is_typed: bool,
+    confirmed: Collection[int] = (),
+    may_be_empty: bool = False,
 ) -> ErasureList:
     """Parse the lines. A list that ``is_typed`` has no title, and is confirmed at the terminal.
 
@@ -73,7 +78,7 @@ def parse_erasure_list(
     if headings and not is_typed:
         above = [number for number in persons if number < headings[0]]
         titles = [number for number in above if number in unconfirmed and "@" not in texts[number]]
-    if len(persons) == len(titles):
+    if len(persons) == len(titles) and (titles or not may_be_empty):
         raise CommandError("Standard input has no text to erase.")
     return ErasureList(persons, skipped, titles, confirmed)
 
@@ -99,7 +104,8 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
 
 def _person_of(number: int, text: str) -> Person:
     try:
-        return Person(text=text)
+        # A confirmed "None" is a name, and a text matches in any case.
+        return Person(text=text.upper() if is_blank(text) else text)
     except OperationError as error:
         raise CommandError(f"Line {number}: {error} If it is a heading, remove it.") from None
 

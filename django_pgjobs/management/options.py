@@ -74,6 +74,7 @@ class Many(Action):
         type: reads one item.
         split: False if an item may contain a comma.
         may_be_empty: accept an empty list from Python. As a filter, it would match all jobs.
+        may_be_blank: accept blank text as an item, because the command skips it.
     """
 
     def __init__(
@@ -82,11 +83,13 @@ class Many(Action):
         type: Any = None,
         split: bool = True,
         may_be_empty: bool = False,
+        may_be_blank: bool = False,
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **{"default": [], **kwargs})
         self._read_item, self._splits = type, split
         self._may_be_empty = may_be_empty or self.nargs == "*"
+        self._may_be_blank = may_be_blank
         # Otherwise Python 3.11 makes call_command fail on the keyword, as in id=[7, 8].
         self.required = self.required and self.nargs != "*"
         self.choices = self.choices and _ItemChoices(self.choices)
@@ -107,7 +110,7 @@ class Many(Action):
         for given in map(_as_text, _items_of(value)):
             if not isinstance(given, str):
                 items.append(self._read_item(given) if self._read_item else given)
-            elif not given.strip(", "):
+            elif not (given.strip(", ") or self._may_be_blank):
                 # Such as an unset shell variable. Without the filter, all jobs would match.
                 raise ArgumentTypeError(f"needs a value, not {given!r}")
             else:

@@ -33,8 +33,6 @@ NOON = datetime(2020, 1, 2, 12, tzinfo=UTC)
         (repr(ID), ID),
         (f"{{{ID}}}", ID),
         ("false", False),
-        ("null", None),
-        ("None", None),
         ("0", 0),
         ("0.1", 0.1),
         ("1.50", Decimal("1.5")),

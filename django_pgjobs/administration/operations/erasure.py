@@ -32,6 +32,7 @@ from ..access.audit import record
 from ..access.tenants import tenants_of
 from ..access.visibility import require_all_rows
 from ..all_shards import on_all_shards
+from ..privacy.blanks import find_blanks, is_blank, is_blank_tag
 from ..privacy.erased_tasks import REASON, find_erasable_hooks, find_task_ids, keeping_outlines
 from ..privacy.erasure_search import KEPT_FILES, Search
 from ..privacy.texts import Subject
@@ -48,6 +49,8 @@ _SHORTEST_TEXT: Final = 4
 class Person:
     """Identifies a person's jobs. A job matches if any one of the attributes does.
 
+    A blank value matches nothing: None, blank text, or a collection of nothing else.
+
     Attributes:
         tag: a job tag, as in ``using(tags=["customer:42"])``.
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
@@ -58,8 +61,8 @@ class Person:
             number doesn't match inside a longer one, and the names of arguments don't match.
 
     Raises:
-        OperationError: no attribute is given, a value can't occur in a job, or the text is too
-            short to identify one person.
+        OperationError: all values are missing or blank, a value can't occur in a job, or the text
+            is too short to identify one person.
     """
 
     tag: str | None = None
@@ -67,19 +70,24 @@ class Person:
     text: str | None = None
 
     def __post_init__(self) -> None:
-        if self.text is not None and len(self.text) < _SHORTEST_TEXT:
+        has_tag = self.tag and not is_blank_tag(self.tag)
+        has_text = self.text and not is_blank(self.text)
+        if not (has_tag or has_text) and is_blank(self.arguments):
             raise OperationError(
-                f"The text must have at least {_SHORTEST_TEXT} characters, or it would match "
-                "other people's jobs. Use a tag or an argument instead."
+                "Specify whose data to erase with a tag, an argument or a text that isn't blank "
+                "or None. Read the person's values before you delete their row."
             )
-        if not (self.tag or self.arguments or self.text):
-            raise OperationError("Specify whose data to erase with a tag, an argument or a text.")
         try:
             for name in ("tag", "text"):
                 encode_value(getattr(self, name), name)
             encode_value(dict(self.arguments), "arguments")
         except InvalidPayload as error:
             raise OperationError(f"No job can contain this value. {error}") from None
+        if has_text and len(self.text or "") < _SHORTEST_TEXT:
+            raise OperationError(
+                f"The text must have at least {_SHORTEST_TEXT} characters, or it would match "
+                "other people's jobs. Use a tag or an argument instead."
+            )
 
 
 @pickled_without_defaults
@@ -112,6 +120,8 @@ class Erasure:
             in a copy of the database. If they are this one's, erase again with ``all_files``.
         unreached: the archived partitions and the Celery result backend that weren't searched.
         tenant_keys: the number of other jobs that lost only their tenant's key, which is the text.
+        skipped_values: the person's values that are blank and selected nothing, as in "tag",
+            "argument phone" or "text".
     """
 
     jobs: int = 0
@@ -128,9 +138,9 @@ class Erasure:
     unreached: list[str] = field(default_factory=list)
     uncertain_records: list[str] = field(default_factory=list)
     tenant_keys: int = field(default=0, metadata=ADDED_FIELD)
+    skipped_values: tuple[str, ...] = field(default=(), metadata=ADDED_FIELD)
 
 
-@on_all_shards
 def erase(
     actor: Actor, person: Person, *others: Person, reason: str = "", all_files: bool = False
 ) -> Erasure:
@@ -145,12 +155,21 @@ def erase(
         OperationError: row-level security may hide the person's jobs from this process, the
             storage for large arguments failed, or the reason is invalid.
     """
+    persons = (person, *others)
+    done = _erase(actor, persons, reason=reason, all_files=all_files)
+    for one in persons:
+        done.skipped_values += tuple(find_blanks(one.tag, one.arguments, one.text))
+    return done
+
+
+@on_all_shards
+def _erase(actor: Actor, persons: tuple[Person, ...], *, reason: str, all_files: bool) -> Erasure:
     require(actor, ERASE_JOB)
     check_reason(reason)
     require_all_rows()
     connection = get_connection()
     tenants = tenants_of(actor)
-    search = Search((person, *others), tenants)
+    search = Search(persons, tenants)
     done = Erasure()
     search.tenant_keys.erase_from_schedules()
     # Cancel before the slow search of the history, so that none of them starts in the meantime.

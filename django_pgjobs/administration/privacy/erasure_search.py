@@ -34,6 +34,7 @@ from ...states import EVENT_JOBS
 from ...store.connections.hidden_values import bound_on_server
 from ...store.output import search_output
 from ..access.tenants import within
+from .blanks import is_blank, is_blank_tag
 from .paging import page_keys, page_rows
 from .sealed_values import read_sealed, read_sealed_copies, read_typed_results
 from .spellings import Spellings, spell_uuids
@@ -78,10 +79,11 @@ class Search:
 
     def __init__(self, persons: tuple[Person, ...], tenants: frozenset[int] | None) -> None:
         pairs = (pair for person in persons for pair in person.arguments.items())
+        tags = [person.tag for person in persons if person.tag and not is_blank_tag(person.tag)]
+        texts = [person.text for person in persons if person.text and not is_blank(person.text)]
         self.tenants = tenants
-        self.tags = {tag for one in persons if one.tag for tag in spell_uuids(one.tag)}
-        self.arguments = [(name, Spellings(value)) for name, value in pairs]
-        texts = [person.text for person in persons if person.text]
+        self.tags = {spelling for tag in tags for spelling in spell_uuids(tag)}
+        self.arguments = [(name, Spellings(value)) for name, value in pairs if not is_blank(value)]
         self.texts = Texts(texts)
         self.tenant_keys = TenantKeys(texts, tenants)
         self.tasks = TaskSearch(self.arguments, self.texts)

@@ -16,13 +16,14 @@ from ...definitions.arguments.payloads import decode_stored, encode_value
 from ...exceptions import UndecodablePayload
 from ...parsing import parse_date, parse_datetime, parse_decimal, parse_duration, parse_time
 from ...parsing.errors import clean_text
+from .blanks import has_empty_collection
 
 _HEX: Final = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{32}"
 _UUID: Final = re.compile(rf"(?<![0-9a-z])(?:{_HEX})(?![0-9a-z])", re.I)
 _WHOLE_UUID: Final = re.compile(rf"(?:urn:uuid:|uuid\(.|[{{(])?({_HEX})['\"]?[)}}]?", re.I)
 _EMAIL: Final = re.compile(r"[^\s@]+@[^\s@]+\.[^\s@]+")
 
-_CONSTANTS: Final = {"true": True, "false": False, "null": None, "none": None}
+_CONSTANTS: Final = {"true": True, "false": False}
 
 
 class Spellings:
@@ -38,6 +39,9 @@ class Spellings:
             _, items = split_tag(self.stored[0])
             self.stored = [items, *({tag: items} for tag in ARRAY_TAGS)]
         self.stored += [{TYPED: one} for one in self.stored]
+        if has_empty_collection(value):
+            # PostgreSQL tests these for containment, and every list contains the empty one.
+            self.stored = []
         self._keys = {_key_of(value), _key_of(str(value))}
         if isinstance(value, str):
             self._keys.update(map(_key_of, _read(value)))

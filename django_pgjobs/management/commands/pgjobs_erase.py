@@ -14,6 +14,7 @@ from django.core.management.base import CommandError
 from django.db import DatabaseError
 
 from ...administration.operations.erasure import Erasure, Person, erase, preview
+from ...administration.privacy.blanks import find_blanks, is_blank_tag
 from ...administration.privacy.task_search import parameters_of
 from ...definitions.registry import registry
 from ...exceptions import OperationError, ShardUnavailable
@@ -47,7 +48,12 @@ class Command(ShardCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         # Personal data can contain commas. See _split_lists.
         many: dict[str, Any] = {"action": Many, "split": False, "may_be_empty": True}
-        parser.add_argument("--tag", **many, help="Match jobs with this tag, such as customer:42.")
+        parser.add_argument(
+            "--tag",
+            **many,
+            may_be_blank=True,
+            help="Match jobs with this tag, such as customer:42.",
+        )
         parser.add_argument(
             "--argument",
             **many,
@@ -58,6 +64,7 @@ class Command(ShardCommand):
         parser.add_argument(
             "--text",
             **many,
+            may_be_blank=True,
             type=str,
             help="Match any value with this text, such as an email address. Use - to read "
             "lines from standard input, which keeps them out of the process list.",
@@ -83,19 +90,19 @@ class Command(ShardCommand):
         add_no_input_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        listed = _read_list(options)
-        arguments = [pair for given in options["argument"] for pair in given.items()]
-        persons = [
-            *(Person(tag=tag) for tag in options["tag"]),
-            *(Person(arguments={name: value}) for name, value in arguments),
-            *(Person(text=text.strip()) for text in options["text"] if text != "-"),
-        ]
+        persons, skipped = _read_persons(options)
+        listed = _read_list(options, may_be_empty=bool(persons))
+        if listed and not listed.entries:
+            skipped.append("text")
+        for name in skipped:
+            self.warn(f"A value of --{name} is blank or null, and is skipped.")
         with showing_progress(self.stderr, "Nothing was changed."):
             for doubt in _find_misspellings(persons):
                 self.warn(doubt)
             if listed:
                 persons += self._review(listed, persons, chosen_shards(options))
-            return options | {"persons": _split_lists(persons or [Person()])}
+            persons = _split_lists(persons or [Person()])
+        return options | {"persons": persons, "skipped_values": tuple(skipped)}
 
     def _review(
         self, listed: ErasureList, others: list[Person], aliases: list[str]
@@ -141,7 +148,8 @@ class Command(ShardCommand):
             done = erase(
                 shell_user(), *persons, reason=options["reason"], all_files=options["all_files"]
             )
-        self.write(done, _lines_of(done), options)
+        result = replace(done, skipped_values=options["skipped_values"])
+        self.write(result, _lines_of(done), options)
         found = replace(done, undecoded=[], unreached=[])
         if found == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING)
@@ -207,7 +215,32 @@ def _describe_doubts(names: list[str]) -> str:
     )
 
 
-def _read_list(options: dict[str, Any]) -> ErasureList | None:
+def _read_persons(options: dict[str, Any]) -> tuple[list[Person], list[str]]:
+    """Return a person for each value of the options, and the names of those that are blank."""
+    arguments = [pair for given in options["argument"] for pair in given.items()]
+    values: list[dict[str, Any]] = [
+        *({"tag": "" if tag is None else tag} for tag in options["tag"]),
+        *({"arguments": {name: value}} for name, value in arguments),
+        *({"text": text.strip()} for text in options["text"] if text != "-"),
+    ]
+    persons = []
+    skipped = []
+    for attributes in values:
+        if blanks := find_blanks(**attributes, is_typed=True):
+            skipped += blanks
+        else:
+            persons.append(Person(**attributes))
+    if any(_has_blank_part(person.tag) for person in persons):
+        skipped.append("tag")
+    return persons, skipped
+
+
+def _has_blank_part(tag: str | None) -> bool:
+    parts = parse_list(tag) if isinstance(tag, str) and "," in tag else []
+    return any(is_blank_tag(part, is_typed=True) for part in parts)
+
+
+def _read_list(options: dict[str, Any], *, may_be_empty: bool) -> ErasureList | None:
     confirmed = options["confirm_line"]
     if "-" not in options["text"]:
         if confirmed:
@@ -215,7 +248,9 @@ def _read_list(options: dict[str, Any]) -> ErasureList | None:
         return None
     prompt = "Texts to erase, one per line. End with an empty line:"
     lines = read_lines(prompt, until_empty_line=True)
-    return parse_erasure_list(lines, is_typed=sys.stdin.isatty(), confirmed=confirmed)
+    return parse_erasure_list(
+        lines, is_typed=sys.stdin.isatty(), confirmed=confirmed, may_be_empty=may_be_empty
+    )
 
 
 def _find_misspellings(persons: list[Person]) -> Iterator[str]:
@@ -271,8 +306,10 @@ def _parts_of(person: Person) -> list[Person]:
                 parts.append(
                     Person(arguments=argument(part if part.find("=") > 0 else f"{name}={part}"))
                 )
-            else:
-                parts.append(Person(tag=part) if person.tag else Person(text=part))
+            elif not person.tag:
+                parts.append(Person(text=part))
+            elif not is_blank_tag(part, is_typed=True):
+                parts.append(Person(tag=part))
     return parts
 
 

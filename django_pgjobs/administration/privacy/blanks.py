@@ -1,0 +1,65 @@
+"""Blank values, which select nothing in an erasure: everyone without a phone has the same one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from ...parsing import plain_label
+
+#: What an f-string makes of missing values. In any other case, "None" is a name.
+_BLANK: Final = re.compile(r"(?:None|\s)*")
+
+#: A script also writes them as JSON, SQL or Python does. "Null" is a name.
+_TYPED_BLANK: Final = re.compile(r"""(?:None|null|NULL|""|''|[\s,()\[\]{}])*""")
+
+
+def is_blank(value: object, *, is_typed: bool = False) -> bool:
+    """Return whether a value is None, blank text, or a collection of nothing else.
+
+    ``is_typed`` says that the value was given to a command, which takes only text.
+    """
+    value = plain_label(value)
+    if isinstance(value, str):
+        return bool((_TYPED_BLANK if is_typed else _BLANK).fullmatch(value))
+    if isinstance(value, Collection):
+        return all(is_blank(item, is_typed=is_typed) for item in _items_of(value))
+    return value is None
+
+
+def is_blank_tag(tag: object, *, is_typed: bool = False) -> bool:
+    """Like ``is_blank``, and also true for a kind without a value, such as "customer:None"."""
+    if isinstance(tag, str):
+        tag = tag.split(":", 1)[-1]
+    return is_blank(tag, is_typed=is_typed)
+
+
+def find_blanks(
+    tag: str | None = None,
+    arguments: Mapping[str, object] | None = None,
+    text: str | None = None,
+    *,
+    is_typed: bool = False,
+) -> list[str]:
+    """Name the blank values among a person's attributes, as in "argument phone"."""
+    names = []
+    if tag is not None and is_blank_tag(tag, is_typed=is_typed):
+        names.append("tag")
+    for name, value in (arguments or {}).items():
+        if is_blank(value, is_typed=is_typed):
+            names.append(f"argument {name}")
+    if text is not None and is_blank(text, is_typed=is_typed):
+        names.append("text")
+    return names
+
+
+def has_empty_collection(value: object) -> bool:
+    """Return whether a value is an empty collection, or has one at any depth."""
+    if isinstance(value, str) or not isinstance(value, Collection):
+        return False
+    return len(value) == 0 or any(map(has_empty_collection, _items_of(value)))
+
+
+def _items_of(collection: Collection[object]) -> Collection[object]:
+    return collection.values() if isinstance(collection, Mapping) else collection
