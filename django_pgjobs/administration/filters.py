@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterator, Set
 from dataclasses import dataclass, field, fields
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, Literal, SupportsIndex, TypeAlias
+from typing import Any, Final, Literal, Self, SupportsIndex, TypeAlias
 
 from django.db.models import Model
 from django.utils import timezone
@@ -55,8 +56,22 @@ class ChosenJobs:
         return find_chosen_jobs(connection, ids, tenants=tenants)
 
 
+class _Filter:
+    """Tells an explicit None from an omitted value, which ``__post_init__`` can't."""
+
+    __slots__ = ()
+
+    def __new__(cls, *_args: Any, **values: Any) -> Self:
+        # A call with every field is a copy, as by replace(), a pickle or a job's typed argument.
+        is_copy = all(one.name in values for one in fields(UnfinishedFilter))
+        for name in ("tenant", "batch"):
+            if not is_copy and values.get(name, ...) is None:
+                report_none(name, stacklevel=2)
+        return super().__new__(cls)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnfinishedFilter:
+class UnfinishedFilter(_Filter):
     """Selects the unfinished jobs that match every given value.
 
     Attributes:
@@ -70,7 +85,8 @@ class UnfinishedFilter:
         all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
 
     Raises:
-        OperationError: a value is invalid.
+        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch`` while
+            ``REFUSE_NONE_FILTERS`` is on.
     """
 
     job: str | None = None
@@ -106,7 +122,7 @@ class UnfinishedFilter:
 
 @unpickled_with_defaults
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnsuccessfulFilter:
+class UnsuccessfulFilter(_Filter):
     """Selects the dead or cancelled jobs that match every given value.
 
     Attributes:
@@ -124,7 +140,8 @@ class UnsuccessfulFilter:
         all: allows a filter without other values, which ``REQUIRE_SELECTION`` otherwise refuses.
 
     Raises:
-        OperationError: a value is invalid.
+        OperationError: a value is invalid, or None is passed for ``tenant`` or ``batch`` while
+            ``REFUSE_NONE_FILTERS`` is on.
     """
 
     status: str = JobStatus.DEAD.value
@@ -197,6 +214,25 @@ def require_selection(wanted: JobFilter) -> None:
         )
 
 
+def report_none(name: str, *, stacklevel: int) -> None:
+    """Refuse an id that was passed as None, or warn the code at the caller's ``stacklevel``.
+
+    Raises:
+        OperationError: ``PGJOBS["REFUSE_NONE_FILTERS"]`` is on.
+    """
+    message = (
+        f"{name} is None, as the pk of a deleted object is. Pass an id, or leave {name} out to "
+        f"select every {name}."
+    )
+    if get_settings().refuse_none_filters:
+        raise OperationError(message)
+    warnings.warn(
+        f"{message} None selects every {name} too, unless PGJOBS['REFUSE_NONE_FILTERS'] is on.",
+        RuntimeWarning,
+        stacklevel=stacklevel + 1,
+    )
+
+
 def search(
     connection: Executor, wanted: JobFilter, *, tenants: frozenset[int] | None = None
 ) -> Iterator[FoundJobs]:
@@ -248,7 +284,7 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
     if isinstance(wanted.tenant, Model) and wanted.tenant.pk is None:
         raise OperationError(
             f"tenant is a deleted or unsaved {type(wanted.tenant).__name__}. Create the filter "
-            "before you delete it. Don't pass its pk, which is None and matches every tenant."
+            "before you delete it. Don't pass its pk, which is None."
         )
     object.__setattr__(wanted, "tenant", plain_tenant(wanted.tenant))
     for name in ("tenant", "batch"):

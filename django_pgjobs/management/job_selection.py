@@ -17,11 +17,18 @@ from ..administration.access.system_actors import SystemActor
 from ..administration.bulk import KINDS, Pace, ask
 from ..administration.bulk.requests import describe
 from ..administration.dependents import describe_dependents
-from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ..administration.filters import (
+    ChosenJobs,
+    JobFilter,
+    UnfinishedFilter,
+    UnsuccessfulFilter,
+    report_none,
+)
 from ..administration.operations import count_matching
 from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
 from ..administration.operations.selection import BATCH, find_batches, throttled
+from ..exceptions import OperationError
 from ..models import ActiveJob
 from ..observability.database.schema import require_schema
 from ..states import FINAL
@@ -64,6 +71,10 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             help="Hand the work to the maintenance process as a bulk action, and exit.",
         )
         add_no_input_option(parser)
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        check_tenant_keyword(options)
+        return super().execute(*args, **options)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         has_filter = any(options[name] for name in self.filters)
@@ -237,6 +248,17 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     def report(self, results: list[Result], options: dict[str, Any]) -> None:
         """Print the combined results."""
         raise NotImplementedError
+
+
+def check_tenant_keyword(options: dict[str, Any]) -> None:
+    """Treat ``call_command(…, tenant=None)`` as a filter does. Call it from ``execute``."""
+    # Without the option, its value is an empty list.
+    if options.get("tenant", []) is None:
+        try:
+            # Points at the caller of call_command().
+            report_none("tenant", stacklevel=4)
+        except OperationError as error:
+            raise CommandError(str(error)) from None
 
 
 def list_reasons(label: str, jobs: Iterable[tuple[int, str]]) -> list[str]:

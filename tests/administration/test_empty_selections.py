@@ -25,7 +25,7 @@ ACTIONS = ("cancel", "purge", "reschedule", "move", "redrive")
 
 @pytest.fixture(autouse=True)
 def jobs(db, settings, monkeypatch):
-    settings.PGJOBS = {"REQUIRE_SELECTION": True}
+    settings.PGJOBS = {"REQUIRE_SELECTION": True, "REFUSE_NONE_FILTERS": True}
     monkeypatch.setattr("sys.stdin", io.StringIO())
     for tenant in (1, 2):
         echo.using(tenant=tenant, delay=3600, tags=["vip"]).enqueue(value="Jane Doe")

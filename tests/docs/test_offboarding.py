@@ -64,4 +64,3 @@ def test_a_filter_must_be_created_before_its_tenant_is_deleted(kind):
     with pytest.raises(OperationError, match="deleted or unsaved Group"):
         kind(tenant=merchant, job=noop.name)
     assert earlier.tenant == 7
-    assert kind(tenant=None, job=noop.name).tenant is None

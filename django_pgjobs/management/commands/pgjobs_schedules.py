@@ -27,6 +27,7 @@ from ...parsing.suggestions import nearest
 from ...shards import ask_each
 from ..arguments import Tenants, add_reason_option, positive, tenant
 from ..interaction import shell_user
+from ..job_selection import check_tenant_keyword
 from ..shard_command import ShardCommand, chosen_shards
 
 
@@ -55,6 +56,11 @@ class Command(ShardCommand):
         )
         only.add_argument("--diff", action="store_true", help="Show what --sync would change.")
         add_reason_option(parser)
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        if any(map(options.get, ("pause", "resume", "run"))):
+            check_tenant_keyword(options)
+        return super().execute(*args, **options)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         if options["cron"] is not None:

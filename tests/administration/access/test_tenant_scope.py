@@ -229,9 +229,8 @@ def test_a_bulk_action_keeps_the_scope_of_its_request(actor, tenant, cancelled):
 @pytest.mark.parametrize("tenants", [None, frozenset({OWN, OTHER})])
 def test_a_bulk_action_that_reaches_other_tenants_cannot_be_stopped(tenants):
     bob = SystemActor(name="bob", tenants=tenants)
-    own, wider = (
-        bulk.ask(bob, "cancel", UnfinishedFilter(tenant=one), total=1) for one in (OWN, None)
-    )
+    own = bulk.ask(bob, "cancel", UnfinishedFilter(tenant=OWN), total=1)
+    wider = bulk.ask(bob, "cancel", UnfinishedFilter(), total=1)
 
     assert bulk.stop(ANNA, own.pk)
     with pytest.raises(OperationError):
