@@ -33,6 +33,7 @@ class Mutant(NamedTuple):
     killer: str
 
 
+ARGUMENTS = "administration/access/test_tenant_arguments.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
 DIRECT = "admin/confirmations/test_direct_actions.py::test_"
 NAMES = "admin/job_names/test_pages.py::test_"
@@ -108,6 +109,12 @@ MUTANTS = {
         "if not is_own(actor, tenant):",
         "if False:",
         NAMES + "a_limited_user_enqueues_only_for_their_tenants",
+    ),
+    "an argument that names another tenant": Mutant(
+        "administration/access/tenants.py",
+        "tenant == 0 or is_own(actor, tenant)",
+        "True",
+        ARGUMENTS + "another_tenant_is_refused",
     ),
     "enqueueing with another permission": Mutant(
         "admin/job_names/actions.py",

@@ -7,11 +7,13 @@ from typing import Any, ClassVar
 
 from django import forms
 from django.conf import settings
-from django.core.exceptions import ValidationError
+from django.core.exceptions import PermissionDenied, ValidationError
 from django.forms.fields import InvalidJSONInput
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ...administration.access.actors import Actor
+from ...administration.access.tenants import find_foreign_tenant
 from ...administration.cron.schedule_columns import (
     encrypted_columns,
     readable_payload,
@@ -77,6 +79,9 @@ class PayloadField(forms.JSONField):
 
 class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     """Validates a schedule the same way as one that is declared in code."""
+
+    #: The user whose tenants the arguments may name.
+    actor: Actor = None
 
     class Meta:
         model = CronSchedule
@@ -213,6 +218,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             arguments = from_schedule(
                 definition.receiver, definition.bind_again(arguments, stored)
             )
+            self._require_own_argument(definition, arguments, stored)
             values["tenant_id"] = self._tenant_of(definition, arguments, stored)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
@@ -225,6 +231,16 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             raise ValidationError(str(error)) from None
         self._keep(written, values)
         self.instance.payload_version = definition.payload_version
+
+    def _require_own_argument(
+        self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]
+    ) -> None:
+        """Refuse a new value of the ``tenant_by`` argument that names another user's tenant."""
+        name = definition.tenant_by
+        if name is None or (name in stored and stored[name] == arguments.get(name)):
+            return
+        if find_foreign_tenant(self.actor, definition, arguments) is not None:
+            raise PermissionDenied(_("You don't have access to this tenant."))
 
     def _tenant_of(
         self, definition: JobDefinition, arguments: dict[str, Any], stored: dict[str, Any]

@@ -84,6 +84,14 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         fields = [*status, *ScheduleForm.Meta.fields]
         return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
 
+    def get_form(
+        self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
+    ) -> Any:
+        """Tell the form its user. Each request gets a class of its own."""
+        form = super().get_form(request, obj, change, **kwargs)
+        form.actor = request.user
+        return form
+
     def render_change_form(
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> Any:

@@ -17,15 +17,18 @@ An admin page enforces the scope like this:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from django.db import models
 
 from ...conf import find_function, get_settings
+from ...definitions.tenancy.arguments import tenant_of_arguments
 from ...parsing.tenants import plain_tenant
 from .system_actors import SystemActor
 
 if TYPE_CHECKING:
+    from ...definitions.definition import JobDefinition
     from .actors import Actor
 
 Rows = TypeVar("Rows", bound=models.QuerySet[Any])
@@ -56,6 +59,22 @@ def is_own(actor: Actor, tenant_id: int | None) -> bool:
     """Return whether the actor may change a tenant's data. None means data shared by all."""
     tenants = tenants_of(actor)
     return tenants is None or tenant_id in tenants
+
+
+def find_foreign_tenant(
+    actor: Actor, definition: JobDefinition, arguments: Mapping[str, Any]
+) -> int | None:
+    """Return the tenant that the ``tenant_by`` argument names, if the actor can't access it.
+
+    The handler works for that tenant, whichever one the job is filed under.
+
+    Raises:
+        InvalidPayload: the actor is limited, and the argument can't be a tenant.
+    """
+    if tenants_of(actor) is None:
+        return None
+    tenant = tenant_of_arguments(definition, arguments)
+    return None if tenant == 0 or is_own(actor, tenant) else tenant
 
 
 def within(rows: Rows, tenants: frozenset[int] | None) -> Rows:

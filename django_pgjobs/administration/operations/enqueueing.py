@@ -20,7 +20,7 @@ from ...producer.tenants import default_tenant
 from ...shards import on_shard, shard_for
 from ..access.actors import Actor, require
 from ..access.audit import record
-from ..access.tenants import is_own
+from ..access.tenants import find_foreign_tenant, is_own
 from ..job_names import JobOrName, load_job
 from .reasons import check_reason
 
@@ -52,6 +52,10 @@ def enqueue_job(
         tenant = _tenant_of(definition, tenant, arguments)
         if not is_own(actor, tenant):
             raise OperationError(f"You don't have access to tenant {tenant}.")
+        if definition.tenant_by is not None:
+            bound = _bind(definition, arguments)
+            if (foreign := find_foreign_tenant(actor, definition, bound)) is not None:
+                raise OperationError(f"You don't have access to tenant {foreign}.")
         queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
         shard = shard_for(tenant=tenant, queue=queue)
         with on_shard(shard), transaction.atomic(using=shard):
@@ -80,6 +84,9 @@ def _tenant_of(
         tenant: int = keyed_tenant(given)
         return tenant
     if definition.tenant_by is not None:
-        bound = definition.bind((), arguments_by_name(definition.name, arguments))
-        return tenant_of_arguments(definition, bound)
+        return tenant_of_arguments(definition, _bind(definition, arguments))
     return default_tenant() if given is None else 0
+
+
+def _bind(definition: JobDefinition, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    return definition.bind((), arguments_by_name(definition.name, arguments))

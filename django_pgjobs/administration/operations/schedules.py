@@ -14,12 +14,18 @@ from django.db.models.functions import Now
 from ...conf import get_connection, get_settings, get_shards
 from ...definitions.arguments.payloads import encode
 from ...definitions.declarations import apply_declaration
-from ...definitions.definition import is_text
+from ...definitions.definition import JobDefinition, is_text
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions, declared
 from ...definitions.schedules.slots import Defaults, firing_of
 from ...definitions.tenancy.schedule_keys import keep_schedule_key
-from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
+from ...exceptions import (
+    InvalidPayload,
+    InvalidSchedule,
+    OperationError,
+    PermissionRequired,
+    ScheduleNotFound,
+)
 from ...models import CronSchedule
 from ...parsing import plain
 from ...parsing.tenants import Tenant, plain_tenant, tenant_problems
@@ -35,7 +41,7 @@ from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from ...store.shards.ids import list_held_tenants
 from ..access.actors import Actor, name_of, require
 from ..access.audit import record
-from ..access.tenants import is_own, tenants_of, within
+from ..access.tenants import find_foreign_tenant, is_own, tenants_of, within
 from ..all_shards import shard_of_row
 from ..cron.schedule_columns import (
     changed_columns,
@@ -188,8 +194,9 @@ def put_schedule(
     # A user who can write a schedule can run any job.
     require(actor, RUN_SCHEDULE)
     reason = as_reason(reason)
+    definition = registry.get(job if isinstance(job, str) else job.name)
     schedule = declared(
-        registry.get(job if isinstance(job, str) else job.name),
+        definition,
         given := ScheduleOptions(**options),
         name=name,
         arguments={} if arguments is None else arguments,
@@ -197,6 +204,7 @@ def put_schedule(
         names_tenant="tenant" in options,
     )
     _require_own(actor, schedule.options.tenant, CHANGE_SCHEDULE)
+    _require_own_argument(actor, definition, arguments or {})
     if schedule.options.tenant != given.tenant:
         refuse_second_schedule(schedule.name, schedule.job_name)
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
@@ -302,6 +310,19 @@ def _require_own(actor: Actor, tenant_id: int, permission: str) -> None:
         raise PermissionRequired(
             f"{name_of(actor)} doesn't have access to tenant {tenant_id}.", permission=permission
         )
+
+
+def _require_own_argument(
+    actor: Actor, definition: JobDefinition, arguments: Mapping[str, Any]
+) -> None:
+    if definition.tenant_by is None:
+        return
+    try:
+        foreign = find_foreign_tenant(actor, definition, definition.bind((), dict(arguments)))
+    except InvalidPayload as error:
+        raise InvalidSchedule(str(error)) from error
+    if foreign is not None:
+        _require_own(actor, foreign, CHANGE_SCHEDULE)
 
 
 @contextmanager
