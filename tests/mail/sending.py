@@ -4,12 +4,23 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import django
 from django.core import mail
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
 
+QUEUE = "django_pgjobs.mail.EmailBackend"
+LOCMEM = "django.core.mail.backends.locmem.EmailBackend"
+
 ANN, BOB, CAT = "ann@example.com", "bob@example.com", "cat@example.com"
+
+
+def use_backend(settings, path):
+    if django.VERSION >= (6, 1):
+        settings.MAILERS = {"default": {"BACKEND": path}, "real": {"BACKEND": LOCMEM}}
+    else:
+        settings.EMAIL_BACKEND = path
 
 
 def send(*to, **options):

@@ -11,6 +11,7 @@ from django.core.mail import EmailMessage
 from django.db import ProgrammingError
 
 from django_pgjobs import Limit, Snooze, get_job, tenant_number
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.mail import EmailBackend, email_options
 from django_pgjobs.models import ActiveJob, CronSchedule
@@ -18,11 +19,10 @@ from django_pgjobs.models.internal import LimitOverride
 from django_pgjobs.operations import change_limit, put_schedule
 from tests.app.jobs import noop
 from tests.docs.blocks import DOCS, blocks_of
-from tests.docs.test_offboarding import offboard
+from tests.mail.sending import LOCMEM, QUEUE, use_backend
 from tests.security.roles import create_role, cursor
-from tests.shards.test_mail import LOCMEM, QUEUE, use_backend
 
-__all__ = ["cursor", "offboard"]
+__all__ = ["cursor"]
 
 CRM = Limit("crm", per_minute=60, per_tenant=True)
 
@@ -90,7 +90,17 @@ def test_an_override_names_the_role_that_it_needs(cursor):
         change_limit(CRM, tenant=7, per_period=600)
 
 
-def test_a_worker_with_the_admin_role_can_subscribe_and_offboard(cursor, offboard, declare):
+@pytest.fixture
+def delete_merchant(monkeypatch):
+    monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
+    blocks = blocks_of(DOCS / "guide/scheduling.md")
+    (recipe,) = [block.code for block in blocks if "def offboard" in block.code]
+    names = {"__name__": __name__, "Merchant": Group}
+    exec(recipe, names)  # noqa: S102
+    return names["delete_merchant"]
+
+
+def test_a_worker_with_the_admin_role_can_subscribe_and_offboard(cursor, delete_merchant, declare):
     @declare(limits=[CRM])
     def sync(): ...
 
@@ -105,7 +115,6 @@ def test_a_worker_with_the_admin_role_can_subscribe_and_offboard(cursor, offboar
     put_schedule(noop, name="digest", tenant=merchant, cron="@daily")
     change_limit(CRM, tenant=merchant, per_period=600)
     waiting = noop.using(tenant=merchant, delay="1d").enqueue()
-    delete_merchant = offboard.__globals__["delete_merchant"]
     with pytest.raises(Snooze):
         delete_merchant(merchant.pk)
     delete_merchant(merchant.pk)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import django
 import pytest
 from django.core.checks import run_checks
 from django.core.mail import EmailMessage
@@ -13,13 +12,12 @@ from django_pgjobs.mail import EmailBackend
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.shards import ask_each
 from tests.app.jobs import noop
+from tests.mail.sending import LOCMEM, QUEUE, use_backend
 
 from .conftest import ABROAD, AT_HOME, down, layout
 
 pytestmark = pytest.mark.usefixtures("shards")
 
-QUEUE = "django_pgjobs.mail.EmailBackend"
-LOCMEM = "django.core.mail.backends.locmem.EmailBackend"
 BY_REQUEST = {"CURRENT_TENANT": f"{__name__}.abroad"}
 
 
@@ -29,13 +27,6 @@ class Subclass(EmailBackend):
 
 def abroad():
     return ABROAD
-
-
-def use_backend(settings, path):
-    if django.VERSION >= (6, 1):
-        settings.MAILERS = {"default": {"BACKEND": path}, "real": {"BACKEND": LOCMEM}}
-    else:
-        settings.EMAIL_BACKEND = path
 
 
 @pytest.fixture(autouse=True)
