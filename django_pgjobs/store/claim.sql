@@ -221,8 +221,9 @@ OR EXISTS (
             FROM pgjobs_next_of_group(line.gate) AS next
         )
         WHEN starts_with(line.gate, @LIMIT_GATE) THEN (
-            SELECT least(room.seats, room.uses) >= least(greatest(line.cost, 1), room.most)
+            SELECT (taken.seats <= room.seats) IS NOT FALSE AND (taken.uses <= room.uses) IS NOT FALSE
             FROM @usable_room(line.gate, statement_timestamp()) AS room
+            CROSS JOIN LATERAL @taken_by(greatest(line.cost, 1), room) AS taken
         )
     END
 ) AS is_left

@@ -41,6 +41,8 @@ class Game:
         #: How often each kind of result has occurred.
         self.events = Counter()
         self.renames = 0
+        #: The costs of the jobs that the package has started, by week, tenant and account.
+        self.spent = Counter()
 
     def close(self):
         self.product.close()
@@ -176,6 +178,7 @@ class Game:
         return self._start_on_model(started)
 
     def _start_on_model(self, job_id):
+        self._add_up_cost(job_id)
         job = self._one_of("the job started", self.model.startable(), job_id)
         self._count_overrides(job)
         if job:
@@ -189,6 +192,17 @@ class Game:
             self.model.start(job, saves_checkpoint=script.saves_checkpoint)
             self.endings[job.name] = script.ending
         return job
+
+    def _add_up_cost(self, job_id):
+        """The costs that start in a period stay within the rate, whatever the model predicts."""
+        job = self.model.jobs.get(self._name(job_id))
+        if job is None or not job.declared.is_limited:
+            return
+        rate = self.model.allowed("per_period", job)
+        period = self.model.now, job.tenant, job.account
+        # A job that costs more than the whole rate may start, but nothing beside it.
+        self.spent[period] += min(job.declared.cost, rate)
+        agree("the cost beyond the rate", 0, max(0, self.spent[period] - rate))
 
     def _notice_superseded(self):
         """A superseded debounced job is cancelled when a worker reaches it, whenever that is."""
@@ -305,7 +319,10 @@ class Game:
         for job in [started] if started else self.model.unfinished():
             if job.declared.is_limited and self.model.is_ready(job):
                 usage = self.model.usage(job)
-                fits_declared = all(usage[number] < LIMIT[number] for number in LIMIT)
+                fits_declared = all(
+                    usage[number] + min(job.declared.cost, declared) <= declared
+                    for number, declared in LIMIT.items()
+                )
                 if fits_declared != self.model.has_permit(job):
                     self.events["override admitted" if started else "override blocked"] += 1
 

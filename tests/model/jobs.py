@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextvars import copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
 from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
@@ -41,8 +41,9 @@ def hook():
 
 def options_of(kind):
     options = {k: v * WEEK if isinstance(v, int) else v for k, v in vars(kind).items() if v}
+    del options["cost"]
     if options.pop("is_limited", False):
-        options["limits"] = [API]
+        options["limits"] = [replace(API, cost=kind.cost)]
     return options
 
 

@@ -56,7 +56,7 @@ KEY_THEMES = [
     (["debounced", "throttled"], {"retries", "renames"}),
 ]
 
-#: The features of games 51 to 55 of each hundred, if the package can override a tenant's limit.
+#: The features of games 51 to 60 of each hundred, if the package can override a tenant's limit.
 OVERRIDES = {"overrides", "tenants", "long attempts"}
 _CAN_OVERRIDE = "tenant" in signature(getattr(operations, "change_limit", lambda: None)).parameters
 
@@ -96,7 +96,8 @@ class QueueMachine(RuleBasedStateMachine):
         self.features = {name for name, percent in FEATURES.items() if self.chance(percent)}
         # This also skips Hypothesis's first example, which is always the simplest.
         assume(self.features)
-        weights = dict.fromkeys(KINDS, 1) | {"plain": 4, "unique": 4, "throttled": 3, "limited": 0}
+        weights = {name: 0 if kind.is_limited else 1 for name, kind in KINDS.items()}
+        weights |= {"plain": 4, "unique": 4, "throttled": 3}
         self.kinds = [self.weighted(weights) for _ in range(self.pick([1, 2]))]
         if self.chance(60):
             self.kinds, features = self.pick(THEMES)
@@ -110,8 +111,8 @@ class QueueMachine(RuleBasedStateMachine):
         if (self.number - 1) % 100 // 10 == 7:
             self.kinds = ["unique", "plain"]
             self.features |= OVERTAKING | (CORRECTIONS if self.number % 2 else set())
-        if (self.number - 1) % 100 // 5 == 10 and _CAN_OVERRIDE:
-            self.kinds = ["limited"]
+        if (self.number - 1) % 100 // 10 == 5 and _CAN_OVERRIDE:
+            self.kinds = ["limited" if (self.number - 1) % 10 < 5 else "costly"]
             self.features |= OVERRIDES
             # A blocked job takes its group's turn, or a permit's, whenever a worker reaches it.
             self.features -= {"groups", "pauses"}

@@ -24,7 +24,7 @@ class Queue:
         self.paused = set()
         #: The limit's overrides, by number, tenant and account. None stands for all.
         self.overrides = {}
-        #: How many jobs have started under the limit, by week, tenant and account.
+        #: How much of the limit's rate is used, by week, tenant and account.
         self.starts = Counter()
         #: The jobs whose ``on_failure`` hook was enqueued, once for each time.
         self.hooks = []
@@ -303,18 +303,26 @@ class Queue:
         return next(filter(None, values), LIMIT[number])
 
     def usage(self, job):
-        running = [
-            (other.tenant, other.account)
+        permits = [
+            other.permits
             for other in self.unfinished()
-            if other.status == "running" and other.declared.is_limited
+            if other.status == "running"
+            and (other.tenant, other.account) == (job.tenant, job.account)
         ]
         return {
-            "concurrency": running.count((job.tenant, job.account)),
+            "concurrency": sum(permits),
             "per_period": self.starts[self.now, job.tenant, job.account],
         }
 
+    def taken(self, number, job):
+        """A job that costs more than the concurrency, or than the rate, takes all of it."""
+        return min(job.declared.cost, self.allowed(number, job))
+
     def has_permit(self, job):
-        return all(used < self.allowed(number, job) for number, used in self.usage(job).items())
+        return all(
+            0 < self.taken(number, job) <= self.allowed(number, job) - used
+            for number, used in self.usage(job).items()
+        )
 
     def startable(self):
         """Return the jobs of which a worker may start any one."""
@@ -335,7 +343,8 @@ class Queue:
         job.has_checkpoint |= saves_checkpoint
         job.attempts += 1
         if job.declared.is_limited:
-            self.starts[self.now, job.tenant, job.account] += 1
+            job.permits = self.taken("concurrency", job)
+            self.starts[self.now, job.tenant, job.account] += self.taken("per_period", job)
 
     def finish(self, job, ending):
         job.is_retry = ending != "snooze"

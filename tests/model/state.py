@@ -26,6 +26,7 @@ class Kind:
     group_by: str | None = None
     #: Whether it has ``LIMIT``.
     is_limited: bool = False
+    cost: int = 1
 
 
 @dataclass(frozen=True)
@@ -49,6 +50,7 @@ KINDS = {
     "unique_ordered": Kind(unique_by="account", group_by="account"),
     "debounced_ordered": Kind("account", debounce=1, debounce_at_most=2, group_by="account"),
     "limited": Kind(is_limited=True),
+    "costly": Kind(is_limited=True, cost=2),
 }
 
 
@@ -133,6 +135,8 @@ class Job(Request):
     has_run: bool = False
     has_checkpoint: bool = False
     has_turn: bool = False
+    #: How much of the limit's concurrency its latest attempt took.
+    permits: int = 0
     #: Whether its parents have let it go.
     is_released: bool = False
     #: What it was asked to wait for, to recognize the same request when it is repeated.

@@ -37,7 +37,7 @@ def test_the_package_agrees_with_the_model():
 @pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_overridden_limits_agree_with_the_model():
-    report = run_driver(seed=SEED, games=[*range(51, 56), *range(151, 154)])
+    report = run_driver(seed=SEED, games=[*range(51, 61), *range(151, 154)])
 
     assert [describe(case) for case in report["cases"]] == []
     assert set(report["events"]) >= {"override admitted", "override blocked"}

@@ -90,7 +90,7 @@ CROSS JOIN (
 -- ids           bigint[]     most urgent first; a job appears once for each of its limits
 -- fence_tokens  bigint[]     all arrays have the same length
 -- gates         text[]       'limit NAME' or 'limit NAME/KEY'
--- costs         int[]        the permits that the job needs, capped at the size of the limit
+-- costs         int[]        the job's whole cost
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Runs after lock_gates in the same transaction, which makes limits strict. A job gets all of its permits
@@ -174,7 +174,8 @@ rooms AS MATERIALIZED (
     SELECT named.gate,
         room.seats,
         room.uses,
-        room.most,
+        room.concurrency,
+        room.per_period,
         room.period,
         room.total,
         (SELECT coalesce(sum(reserved.cost), 0) FROM reserved WHERE reserved.gate = named.gate AND NOT reserved.is_asking)
@@ -189,19 +190,22 @@ judged AS MATERIALIZED (
         asked.fence_token,
         asked.gate,
         asked.tenant_id,
-        least(asked.cost, rooms.most) AS cost,
+        asked.cost,
+        taken.seats,
+        taken.uses,
         rooms.period IS NOT NULL AS has_row,
         asked.is_prepaid,
         asked.is_owned
             AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL)
             AND rooms.period IS NOT NULL
-            AND (sum(least(asked.cost, rooms.most)) OVER line <= rooms.seats - rooms.reserved) IS NOT FALSE
+            AND (sum(taken.seats) OVER line <= rooms.seats - rooms.reserved) IS NOT FALSE
             AND (
                 asked.is_prepaid
-                OR sum(least(asked.cost, rooms.most)) FILTER (WHERE NOT asked.is_prepaid) OVER line <= rooms.uses - rooms.reserved
+                OR sum(taken.uses) FILTER (WHERE NOT asked.is_prepaid) OVER line <= rooms.uses - rooms.reserved
             ) IS NOT FALSE AS is_open
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
+    CROSS JOIN LATERAL @taken_by(asked.cost, rooms) AS taken
     LEFT JOIN heads ON heads.gate = asked.gate
         AND heads.tenant_id = asked.tenant_id
         AND asked.held_cost IS NULL
@@ -222,7 +226,8 @@ passed AS MATERIALIZED (
         judged.fence_token,
         judged.gate,
         judged.tenant_id,
-        judged.cost,
+        judged.seats,
+        judged.uses,
         judged.is_prepaid
     FROM judged
     WHERE judged.id NOT IN (SELECT closed.id FROM closed)
@@ -233,7 +238,7 @@ seated AS (
     SELECT passed.gate,
         passed.fence_token,
         passed.id,
-        passed.cost
+        passed.seats
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.seats IS NOT NULL
@@ -242,8 +247,8 @@ used AS (
     INSERT INTO limit_uses (gate, used_at, total, cost, expires_at, last_tenant)
     SELECT rooms.gate,
         rooms.now,
-        rooms.total + sum(passed.cost),
-        sum(passed.cost),
+        rooms.total + sum(passed.uses),
+        sum(passed.uses),
         rooms.now + rooms.period,
         -- Claims have their own order, so work out where the round robin of unblock_limits has stopped.
         (
@@ -260,7 +265,7 @@ used AS (
     WHERE rooms.uses IS NOT NULL
         AND NOT passed.is_prepaid
     GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period
-    HAVING sum(passed.cost) > 0
+    HAVING sum(passed.uses) > 0
 )
 SELECT closed.id,
     closed.gate,

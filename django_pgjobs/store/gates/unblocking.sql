@@ -33,15 +33,27 @@ reserved AS MATERIALIZED (
 rooms AS MATERIALIZED (
     SELECT named.gate,
         -- A rate has one turn for all processes. A concurrency permit passes on from the tenant that has freed it.
+        -- Jobs that cost more than the concurrency wait for the rate even if it has more permits left.
         coalesce(
-            CASE WHEN room.uses = least(room.seats, room.uses) THEN @last_served(named.gate) END,
+            CASE
+                WHEN room.uses IS NULL THEN NULL
+                WHEN room.uses = least(room.seats, room.uses) OR room.concurrency < (
+                    SELECT jobs_active.held_cost
+                    FROM jobs_active
+                    WHERE jobs_active.held_by = named.gate
+                    ORDER BY jobs_active.tenant_id, jobs_active.claim_order, jobs_active.id
+                    LIMIT 1
+                ) THEN @last_served(named.gate)
+            END,
             named.after_tenant
         ) AS after_tenant,
-        coalesce(least(room.seats, room.uses) - coalesce(reserved.cost, 0), 9223372036854775807) AS size,
-        CASE WHEN room.uses < coalesce(room.seats, room.most) THEN coalesce(room.seats - coalesce(reserved.cost, 0), room.most) END AS prepaid_size,
+        room.seats - coalesce(reserved.cost, 0) AS seats,
+        room.uses - coalesce(reserved.cost, 0) AS uses,
+        room.concurrency,
+        room.per_period,
+        room.uses < coalesce(room.seats, room.per_period) AS is_rate_lower,
         -- How many jobs to examine. Each may need more than one permit.
         least(room.seats, room.uses, 1000) AS reach,
-        coalesce(room.most, 2147483647) AS most,
         room.opens_at - least(room.opens_at, clock.now) AS opens_in
     FROM clock
     CROSS JOIN unnest(
@@ -53,9 +65,7 @@ rooms AS MATERIALIZED (
 ),
 tenants AS MATERIALIZED (
     SELECT rooms.gate,
-        rooms.size,
         rooms.reach,
-        rooms.most,
         walk.tenant_id,
         walk.step,
         count(*) OVER (PARTITION BY rooms.gate) AS tenants
@@ -103,13 +113,12 @@ tenants AS MATERIALIZED (
 ),
 line AS MATERIALIZED (
     SELECT tenants.gate,
-        tenants.size,
         tenants.step,
         tenants.tenant_id,
         job.id,
         job.job_name,
         job.priority,
-        least(coalesce(job.held_cost, 1), tenants.most) AS cost,
+        coalesce(job.held_cost, 1) AS cost,
         row_number() OVER (
             PARTITION BY tenants.gate, tenants.tenant_id
             ORDER BY job.claim_order, job.id
@@ -135,17 +144,21 @@ next AS MATERIALIZED (
         line.id,
         line.job_name,
         line.priority,
-        line.size,
-        sum(line.cost) OVER (PARTITION BY line.gate ORDER BY line.position, line.step) AS upto
+        line.position,
+        (sum(taken.seats) OVER turns <= rooms.seats) IS NOT FALSE AS fits_concurrency,
+        (sum(taken.uses) OVER turns <= rooms.uses) IS NOT FALSE AS fits_rate
     FROM line
+    JOIN rooms ON rooms.gate = line.gate
+    CROSS JOIN LATERAL @taken_by(line.cost, rooms) AS taken
+    WINDOW turns AS (PARTITION BY line.gate ORDER BY line.position, line.step)
 ),
 bulk_turns AS (
     SELECT next.gate,
         next.tenant_id,
         max(next.priority) AS priority,
-        array_agg(next.id ORDER BY next.upto DESC) AS ids
+        array_agg(next.id ORDER BY next.position DESC) AS ids
     FROM next
-    WHERE next.upto <= next.size
+    WHERE next.fits_concurrency AND next.fits_rate
         AND next.job_name = @BULK_EMAIL_JOB
     GROUP BY next.gate, next.tenant_id
 ),
@@ -161,19 +174,29 @@ overtaking AS MATERIALIZED (
             -- Without coalesce, the planner may use jobs_active_lines, where it would read the whole newsletter.
             AND coalesce(jobs_active.held_by, '') = bulk_turns.gate
             AND jobs_active.tenant_id = bulk_turns.tenant_id
-            AND jobs_active.id NOT IN (SELECT next.id FROM next WHERE next.upto <= next.size)
+            AND jobs_active.id NOT IN (SELECT next.id FROM next WHERE next.fits_concurrency AND next.fits_rate)
         ORDER BY jobs_active.claim_order, jobs_active.id
         LIMIT cardinality(bulk_turns.ids)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS email
     WHERE email.priority >= bulk_turns.priority
 ),
+waiting_for_rate AS MATERIALIZED (
+    SELECT rooms.gate,
+        rooms.concurrency,
+        rooms.per_period,
+        rooms.seats
+    FROM rooms
+    WHERE rooms.is_rate_lower
+        OR rooms.gate IN (SELECT next.gate FROM next WHERE next.fits_concurrency AND NOT next.fits_rate)
+),
 -- Resumed workflows don't wait for the rate. The conditions on max_attempts and claims find them in jobs_active_held_by.
 resumed AS MATERIALIZED (
     SELECT rooms.gate,
         job.id,
-        sum(least(coalesce(job.held_cost, 1), rooms.most)) OVER (PARTITION BY rooms.gate ORDER BY job.id) <= rooms.prepaid_size AS fits
-    FROM rooms
+        sum(least(coalesce(job.held_cost, 1), coalesce(rooms.concurrency, rooms.per_period)))
+            OVER (PARTITION BY rooms.gate ORDER BY job.id) <= coalesce(rooms.seats, rooms.per_period) AS fits
+    FROM waiting_for_rate AS rooms
     CROSS JOIN (VALUES (false), (true)) AS kind (runs_once)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id, jobs_active.held_cost
@@ -184,14 +207,14 @@ resumed AS MATERIALIZED (
             -- Without coalesce, the planner expects no row and sorts all of them.
             AND coalesce(@is_prepaid(jobs_active), false)
         ORDER BY jobs_active.claims, jobs_active.id
-        LIMIT least(greatest(rooms.prepaid_size, 0), 1000)
+        LIMIT least(greatest(coalesce(rooms.seats, rooms.per_period), 0), 1000)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),
 chosen AS MATERIALIZED (
     SELECT next.gate, next.id
     FROM next
-    WHERE next.upto <= next.size
+    WHERE next.fits_concurrency AND next.fits_rate
         AND next.id NOT IN (SELECT overtaking.bulk_id FROM overtaking)
     UNION
     SELECT overtaking.gate, overtaking.id FROM overtaking
@@ -230,7 +253,7 @@ swept AS (
 SELECT rooms.gate,
     ARRAY(SELECT unblocked.queue_name FROM unblocked WHERE unblocked.gate = rooms.gate) AS queues,
     (SELECT unblocked.id FROM unblocked WHERE unblocked.gate = rooms.gate LIMIT 1) AS job_id,
-    CASE WHEN EXISTS (SELECT FROM tenants WHERE tenants.gate = rooms.gate) OR rooms.size <= 0
+    CASE WHEN EXISTS (SELECT FROM tenants WHERE tenants.gate = rooms.gate) OR least(rooms.seats, rooms.uses) <= 0
         THEN rooms.opens_in
     END AS opens_in
 FROM rooms

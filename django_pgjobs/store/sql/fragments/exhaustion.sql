@@ -16,11 +16,17 @@
 (
     SELECT CASE WHEN exhausted.until IS NULL AND free.is_open THEN free.seats ELSE -1 END AS seats,
         CASE WHEN exhausted.until IS NULL AND free.is_open THEN free.uses ELSE -1 END AS uses,
-        free.most,
+        free.concurrency,
+        free.per_period,
         free.period,
         free.total,
         free.used_at,
         coalesce(exhausted.until, free.opens_at) AS opens_at
-    FROM @limit_room(@gate, @time) AS free
+    FROM (
+        SELECT @room_columns(),
+            rule.at_a_time AS concurrency,
+            rule.per_period
+        FROM @limit_usage(@gate, @time)
+    ) AS free
     CROSS JOIN LATERAL @exhausted_until(@gate, @time) AS exhausted (until)
 )

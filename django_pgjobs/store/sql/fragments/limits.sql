@@ -16,51 +16,62 @@ CASE WHEN @wide = 0 THEN 0 ELSE coalesce(@narrow, @wide) END
     WHERE declared.name = split_part(@gate_subject(@gate), '/', 1)
 )
 
--- limit_room(gate, time): the columns of room_of_limit, and `is_open`, which is false if the limit is set to 0.
+-- taken_by(cost, room): how many `seats` and `uses` a job takes of a usable_room. Each number caps the cost separately,
+-- so that a job that costs more than it can still start, and pays the other in full.
+(SELECT least(@cost, @room.concurrency) AS seats, least(@cost, @room.per_period) AS uses)
+
+-- limit_room(gate, time): the columns of room_of_limit.
 (
-    SELECT rule.at_a_time - inside.cost AS seats,
-        rule.per_period - coalesce(last.total - first.total + first.cost, 0) AS uses,
-        greatest(1, least(rule.at_a_time, rule.per_period)) AS most,
-        rule.period,
-        coalesce(last.total, 0) AS total,
-        last.used_at,
-        first.used_at + rule.period AS opens_at,
-        least(rule.at_a_time, rule.per_period, 1) > 0 AS is_open
-    FROM (
-        SELECT allowed.concurrency AS at_a_time,
-            allowed.per_period,
-            allowed.period + least(allowed.period / 50, interval '1 s') AS period
-        FROM @limit_rule(@gate) AS allowed
-    ) AS rule
-    CROSS JOIN LATERAL (
-        SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost
-        FROM job_seats
-        WHERE job_seats.gate = @gate
-            AND rule.at_a_time IS NOT NULL
-            AND (
-                SELECT jobs_active.fence_token
-                FROM jobs_active
-                WHERE jobs_active.id = job_seats.job_id
-            ) = job_seats.fence_token
-    ) AS inside
-    LEFT JOIN LATERAL (
-        SELECT limit_uses.total,
-            limit_uses.used_at
-        FROM limit_uses
-        WHERE limit_uses.gate = @gate
-            AND rule.per_period IS NOT NULL
-        ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
-        LIMIT 1
-    ) AS last ON true
-    LEFT JOIN LATERAL (
-        SELECT limit_uses.total,
-            limit_uses.cost,
-            limit_uses.used_at
-        FROM limit_uses
-        WHERE limit_uses.gate = @gate
-            AND rule.per_period IS NOT NULL
-            AND limit_uses.used_at > @time - rule.period
-        ORDER BY limit_uses.used_at, limit_uses.total
-        LIMIT 1
-    ) AS first ON true
+    SELECT @room_columns()
+    FROM @limit_usage(@gate, @time)
 )
+
+-- room_columns(): what is left of a limit_usage. `is_open` is false if the limit is set to 0.
+-- Only older releases read `most`. They cap a job's cost at it for both numbers, so it must stay the lower one.
+rule.at_a_time - inside.cost AS seats,
+    rule.per_period - coalesce(last.total - first.total + first.cost, 0) AS uses,
+    greatest(1, least(rule.at_a_time, rule.per_period)) AS most,
+    rule.period,
+    coalesce(last.total, 0) AS total,
+    last.used_at,
+    first.used_at + rule.period AS opens_at,
+    least(rule.at_a_time, rule.per_period, 1) > 0 AS is_open
+
+-- limit_usage(gate, time): a limit's `rule`, the permits held `inside` it, its `last` use, and the `first` that still counts.
+(
+    SELECT allowed.concurrency AS at_a_time,
+        allowed.per_period,
+        allowed.period + least(allowed.period / 50, interval '1 s') AS period
+    FROM @limit_rule(@gate) AS allowed
+) AS rule
+CROSS JOIN LATERAL (
+    SELECT coalesce(sum(job_seats.cost), 0)::bigint AS cost
+    FROM job_seats
+    WHERE job_seats.gate = @gate
+        AND rule.at_a_time IS NOT NULL
+        AND (
+            SELECT jobs_active.fence_token
+            FROM jobs_active
+            WHERE jobs_active.id = job_seats.job_id
+        ) = job_seats.fence_token
+) AS inside
+LEFT JOIN LATERAL (
+    SELECT limit_uses.total,
+        limit_uses.used_at
+    FROM limit_uses
+    WHERE limit_uses.gate = @gate
+        AND rule.per_period IS NOT NULL
+    ORDER BY limit_uses.used_at DESC, limit_uses.total DESC
+    LIMIT 1
+) AS last ON true
+LEFT JOIN LATERAL (
+    SELECT limit_uses.total,
+        limit_uses.cost,
+        limit_uses.used_at
+    FROM limit_uses
+    WHERE limit_uses.gate = @gate
+        AND rule.per_period IS NOT NULL
+        AND limit_uses.used_at > @time - rule.period
+    ORDER BY limit_uses.used_at, limit_uses.total
+    LIMIT 1
+) AS first ON true
