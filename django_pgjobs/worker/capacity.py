@@ -287,6 +287,11 @@ class Capacity:
         """True if some jobs in flight are waiting for a slot."""
         return any(load.has_prefetched for load in self.loads.values())
 
+    @property
+    def running(self) -> int:
+        """How many slots are taken."""
+        return sum(load.size - load.free for load in self.loads.values())
+
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``."""
         if self.is_draining:

@@ -34,6 +34,7 @@ from .attempts import Attempt
 from .capacity import MAX_PREFETCH_WAIT, SPARE, Capacity, Turns
 from .extensions import find_extension
 from .feed import Feed, FeedDependencies
+from .memory import MemoryTrimmer
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
@@ -108,6 +109,7 @@ class Worker:
         self._shrunk = sorted(wanted & options.shrunk_sizes.keys(), reverse=True)
         for name in self._shrunk:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
+        self._trimmer = MemoryTrimmer()
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
@@ -244,6 +246,7 @@ class Worker:
             checks += 1
             self._pools.check_gil()
             self._release_stalled()
+            self._trimmer.check(self._capacity.running)
             if len(self._feeds) > 1:
                 for feed in self._feeds:
                     feed.set_aside_unwritten()

@@ -38,6 +38,7 @@ from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..extensions import find_extension
 from ..forks import isolate_forks
+from ..memory import MemoryTrimmer
 from ..process_hooks import prepare_process
 from ..run.connections.cleanup import QueryMonitor, clean_connections
 from ..run.connections.reuse import start_reusing, stop_reusing
@@ -200,7 +201,9 @@ class Child:
 
     def _report_progress(self) -> None:
         sent: tuple[Attempt | None, ProgressMessage | None] = None, None
+        trimmer = MemoryTrimmer()
         while True:
+            trimmer.check(running=int(self._attempt is not None))
             is_writing = (attempt := self._attempt) and attempt.context._output
             sleep(_RELAY_EVERY if is_writing else _REPORT_EVERY)
             self._relay.send_queued()
