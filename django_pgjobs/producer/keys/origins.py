@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager, ExitStack
 from contextvars import ContextVar
 from enum import Enum, auto
 from functools import wraps
@@ -67,17 +67,14 @@ def _origin_of_hook(hook: object, caller: JobContext, definition: JobDefinition)
     return Origin.HANDLER if _defers_itself(definition) else Origin.COMMIT_HOOK
 
 
-@contextmanager
-def noting_async_caller(definition: JobDefinition) -> Iterator[None]:
+def noting_async_caller(definition: JobDefinition) -> AbstractContextManager[object]:
     """Note the origin of an awaited call, whose thread can't see the coroutine's stack."""
-    if (caller := own_caller(definition)) is None:
-        yield
-        return
-    token = _awaited_from.set(find_origin(caller, definition))
-    try:
-        yield
-    finally:
-        _awaited_from.reset(token)
+    # Not @contextmanager, which assigns to an exception, and so fails on a frozen one.
+    block = ExitStack()
+    if (caller := own_caller(definition)) is not None:
+        token = _awaited_from.set(find_origin(caller, definition))
+        block.callback(_awaited_from.reset, token)
+    return block
 
 
 def noting_awaits(call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
