@@ -15,6 +15,7 @@ from ..definitions.arguments.dict_order import order_of
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.inputs import encode_call
 from ..definitions.attempts.persistence import is_in_transaction
+from ..definitions.attempts.reruns import meta_with_time
 from ..definitions.definition import JobDefinition
 from ..definitions.tenancy.keys import key_to_store, meta_with_key
 from ..exceptions import PayloadNotStored, StorageUnavailable
@@ -94,6 +95,7 @@ def new_job(
         make_unique(job, definition, options)
     if job.idempotency_key:
         job.given = given_options(options)
+        job.meta = meta_with_time(job.meta, job.scheduled_at)
         note_origin(job, definition, options)
     # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)

@@ -185,7 +185,7 @@ waiting AS (
             WHEN owned.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
             ELSE jobs_active.started_at
         END,
-        meta = CASE
+        meta = @keeping_time(jobs_active, CASE
             WHEN owned.fence_token = ANY (%(suspended)s::bigint[]) THEN coalesce(jobs_active.meta - 'outages', '{}') || '{"prepaid": true}'
             WHEN owned.outages IS NOT NULL AND owned.outcome <> 'released'
             THEN coalesce(jobs_active.meta - 'prepaid', '{}') || jsonb_build_object('outages', owned.outages::jsonb)
@@ -193,7 +193,7 @@ waiting AS (
             WHEN owned.outages IS NULL AND owned.outcome = 'released' THEN jobs_active.meta
             WHEN owned.outages IS NULL THEN jobs_active.meta - 'prepaid'
             ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
-        END,
+        END),
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
         max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
         is_probe = false,

@@ -71,7 +71,10 @@ returned AS (
         CASE WHEN found.is_early THEN 'scheduled' ELSE 'pending' END::job_status,
         @priority_worth(found.queue_name),
         @redriven_key(found),
-        @overruling(found, found.meta - 'former_key' - 'expired_key' - 'expiring_claim' - 'outages' - 'own_error' - 'prepaid' #- '{reruns,count}'),
+        @keeping_time(
+            found,
+            @overruling(found, found.meta - 'former_key' - 'expired_key' - 'expiring_claim' - 'outages' - 'own_error' - 'prepaid' #- '{reruns,count}')
+        ),
         found.generation + 1,
         CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END
     FROM found

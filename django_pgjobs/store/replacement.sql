@@ -354,6 +354,7 @@ FROM superseded
 -- is unblocked and goes through admission again, and a job whose group changes goes to the end of it.
 --
 -- A next run that anyone else changes is their work too, so it loses its link and its count of reruns.
+-- A job remembers the last `at` that it was given.
 --
 -- A debounced job represents the latest change, so it must run after everything committed before that.
 -- It loses its positions, and the caller assigns new ones as for a new job.
@@ -367,7 +368,7 @@ WITH given AS MATERIALIZED (
         wanted.payload_version,
         jsonb_strip_nulls(jsonb_build_object(
             'key_order', wanted.meta -> 'key_order',
-            'reruns', wanted.meta -> 'reruns',
+            'reruns', coalesce(wanted.meta -> 'reruns', @time_note(job.enqueued_for)),
             'previous_run', CASE WHEN wanted.meta -> 'previous_run' = job.previous_run THEN job.previous_run END
         )) AS meta,
         CASE
@@ -423,6 +424,7 @@ WITH given AS MATERIALIZED (
             jobs_active.scheduled_at,
             jobs_active.group_key,
             jobs_active.held_by,
+            coalesce(jobs_active.meta #>> '{reruns,at}', jobs_active.meta #>> '{reruns,enqueued_for}')::numeric AS enqueued_for,
             jobs_active.meta -> 'previous_run' AS previous_run
         FROM jobs_active
         WHERE jobs_active.id = wanted.id

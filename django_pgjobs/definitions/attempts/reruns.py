@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Final
 
 from ...exceptions import TooManyReruns
+from ..arguments.payloads import encode
 
 #: The key of a job's ``Streak`` in its meta.
 RERUNS: Final = "reruns"
@@ -54,12 +56,14 @@ class Streak:
         at: The latest time that one was enqueued for, in seconds since 1970.
         lag: How many seconds overdue that time was when the count began.
         period: The seconds between that time and the one before it.
+        enqueued_for: The time that the first job was given, which a retry overwrites in its row.
     """
 
     count: int = 0
     at: float | None = None
     lag: float | None = None
     period: float | None = None
+    enqueued_for: float | None = None
 
 
 def streak_in(meta: str | None) -> Streak:
@@ -70,7 +74,17 @@ def streak_in(meta: str | None) -> Streak:
         at=stored.get("at"),
         lag=stored.get("lag"),
         period=stored.get("period"),
+        enqueued_for=stored.get("enqueued_for"),
     )
+
+
+def meta_with_time(meta: str | None, at: datetime | None) -> str | None:
+    """Return a job's JSON meta with the time that it is enqueued for, if it was given one."""
+    if at is None:
+        return meta
+    entries = json.loads(meta or "{}")
+    entries.setdefault(RERUNS, {})["enqueued_for"] = at.timestamp()
+    return encode(entries)
 
 
 def extend_streak(

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from ...definitions.arguments.codec import Typed, untagged
+from ...definitions.arguments.codec import Typed, from_json, untagged
 from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.objects import own_state, to_data
 from ...definitions.arguments.payloads import encode_value
@@ -18,6 +18,7 @@ from ...definitions.attempts.context import JobContext, rerun_state
 from ...definitions.definition import JobDefinition
 from ...exceptions import InvalidPayload, StorageUnavailable
 from ...store.enqueue import NewJob
+from .equal_values import is_same_value
 
 
 def has_other_arguments(
@@ -25,12 +26,29 @@ def has_other_arguments(
 ) -> bool:
     """Return whether a job's arguments differ from those of each of some running jobs."""
     try:
-        arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
-        wanted = _comparable(arguments, definition)
+        wanted = _wanted(job, definition)
         return all(wanted != _claimed(caller, definition) for caller in callers)
     except StorageUnavailable:
         # An extra run is better than a missed one.
         return True
+
+
+def has_other_values(job: NewJob, caller: JobContext, definition: JobDefinition) -> bool:
+    """Like ``has_other_arguments``, but for a save, whose values the database may have respelled.
+
+    A handler's own code chooses its spelling, so for it, another time zone may be other work.
+    """
+    try:
+        wanted = _wanted(job, definition)
+        claimed = _claimed(caller, definition)
+    except StorageUnavailable:
+        return True
+    return not is_same_value(_decoded(wanted), _decoded(claimed))
+
+
+def _wanted(job: NewJob, definition: JobDefinition) -> dict[str, Any]:
+    arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
+    return _comparable(arguments, definition)
 
 
 def _claimed(caller: JobContext, definition: JobDefinition) -> dict[str, Any]:
@@ -58,3 +76,7 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
             encoded = encode_value(Typed(to_data(untagged(value))), name)
             data[name] = (json.loads(encoded), own_state(value))
     return data
+
+
+def _decoded(comparable: dict[str, Any]) -> dict[str, Any]:
+    return {name: (untagged(from_json(data)), state) for name, (data, state) in comparable.items()}

@@ -30,7 +30,7 @@ from ...store.keys import OwnJob, find_duplicates, match_keys, read_own_jobs
 from ..enqueue_requests import EnqueueRequest, at_position
 from ..guards.mistakes import warn_absorbed
 from ..options import EnqueueOptions
-from .claimed_arguments import has_other_arguments
+from .claimed_arguments import has_other_arguments, has_other_values
 from .former_names import aliases_of, under_all_names
 from .origins import Origin, find_origin, own_caller
 
@@ -158,10 +158,10 @@ def _next_streak(
     streak = streak_in(caller._meta)
     at = job.scheduled_at.timestamp() if job.scheduled_at else None
     # A first job may have been enqueued without its row's time, so any other may be the next one.
-    if streak.at is None and at == own.enqueued_for:
+    if streak.at is None and at in {streak.enqueued_for, own.enqueued_for}:
         streak = replace(streak, at=at)
     # A save that restores the claimed arguments must reach the rerun that an earlier save wrote.
-    is_changed = rerun_state(caller).has_rerun or has_other_arguments(job, [caller], definition)
+    is_changed = rerun_state(caller).has_rerun or has_other_values(job, caller, definition)
     return extend_streak(
         streak,
         is_changed=is_changed,

@@ -10,6 +10,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...conf import get_settings
 from ...definitions.arguments.dict_order import order_in
+from ...definitions.attempts.reruns import meta_with_time
 from ...definitions.definition import JobDefinition
 from ...definitions.gates.keys import shortened
 from ...exceptions import InvalidOption
@@ -207,11 +208,12 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     policy = first.key_policy
     if policy is None or policy.if_started == "skip" or later.key_policy.postpones:
         policy = later.key_policy
+    meta = meta_with_time(first.meta, later.scheduled_at)
     return replace(
         first,
         payload=later.payload,
         payload_version=later.payload_version,
-        meta=meta_with_order(first.meta, order_in(later.meta)),
+        meta=meta_with_order(meta, order_in(later.meta)),
         group_key=later.group_key or first.group_key,
         key_policy=replace(
             policy,

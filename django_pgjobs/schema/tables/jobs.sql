@@ -12,7 +12,7 @@
 -- | `expired_key` | The key that an enqueue took because the job was about to be cancelled. A redrive restores it. `end_reason` says why the job ended. |
 -- | `workflows`, `ancestors` | The workflows that it is a child of, and the jobs that led to it. |
 -- | `previous_run` | The job whose handler enqueued it as its next run. |
--- | `reruns` | How often in a row the job has enqueued itself through `save()`, and for which time. |
+-- | `reruns` | How often in a row the job has enqueued itself through `save()`, and for which time it was enqueued. |
 -- | `overruled` | The requests to cancel children that no longer apply after a redrive. |
 -- | `outages` | Its counts of attempts that outages have excused. |
 -- | `own_error` | It is a customer's webhook, and the site is to blame for its latest failure. |

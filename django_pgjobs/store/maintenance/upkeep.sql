@@ -145,11 +145,11 @@ waiting AS (
             ELSE jobs_active.started_at
         END,
         losses = jobs_active.losses + (NOT expired.is_excused)::integer,
-        meta = CASE
+        meta = @keeping_time(jobs_active, CASE
             WHEN expired.is_excused
             THEN coalesce(jobs_active.meta - 'prepaid', '{}') || jsonb_build_object('outages', expired.free_retries)
             ELSE jobs_active.meta
-        END,
+        END),
         is_probe = false,
         cancel_requested = false,
         -- A job that is lost again and again before its only attempt starts backs off too.

@@ -134,6 +134,20 @@ CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_
     WHERE (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = candidate.id) = @job.id::text
 )
 
+-- time_note(seconds): the entry `reruns` of a job that was enqueued for a time: see Streak.enqueued_for. Null for null.
+nullif(jsonb_strip_nulls(jsonb_build_object('enqueued_for', @seconds)), '{}')
+
+-- keeping_time(job, meta): the meta of a job whose scheduled_at is being overwritten. Its handler's save() may pass that time again.
+-- An enqueue from SQL or by an older release hasn't noted it. If the job has the entry `reruns`, that one stays.
+nullif(
+    CASE
+        WHEN @job.claims <= 1 AND @job.scheduled_at <> @job.created_at AND @key_of(@job) IS NOT NULL
+        THEN jsonb_build_object('reruns', @time_note(extract(epoch FROM @job.scheduled_at)))
+        ELSE '{}'
+    END || coalesce(@meta, '{}'),
+    '{}'
+)
+
 -- needs_handover(job): whether a superseded job has had its last attempt. Only cancel_superseded may end it.
 (@job.held_by IS NOT DISTINCT FROM @superseded_gate()
     OR @job.status <> 'running' AND @job.started_at IS NOT NULL AND @is_superseded(@job))
