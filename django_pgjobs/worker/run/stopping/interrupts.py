@@ -9,7 +9,8 @@ which the thread raises the exception itself at the next one. Python 3.11 can't 
 sender looks far more often. After some seconds, the thread gets the exception wherever it is.
 
 A thread that logs in a loop is hardly ever found elsewhere, because it gives up the GIL when it
-writes. It raises the exception itself, as it creates its next log record.
+writes. It raises the exception itself, as it creates its next log record. Likewise, threads that
+format values wait for each other in asgiref's ``Local``, and raise it as they next read one.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from types import CodeType, FrameType
 from typing import Any, Final
 
 import psycopg
+from asgiref.local import Local
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic
 
@@ -38,7 +40,7 @@ from ....definitions.attempts.timeouts import (
     monotonic,
     uninterruptible,
 )
-from ...process_changes import once, set_log_record_factory
+from ...process_changes import once, patch, set_log_record_factory
 from ...watchdog import frames_of_thread
 from .safe_points import ARRIVES_LATE, can_raise, can_receive, is_cleaning_up, is_in_call
 from .traps import Trap
@@ -58,6 +60,9 @@ _HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
 
 _set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
 
+#: Django keeps the active language and time zone in these. Each has one lock for all threads.
+_LOCAL: Final = type(Local())
+
 _waiting: Final[dict[int, Interrupt]] = {}
 _switching: Final = threading.Lock()
 
@@ -66,6 +71,9 @@ uninterruptible(logging.Handler.handle)
 uninterruptible(threading.Condition.__enter__)
 uninterruptible(threading.Condition.__exit__)
 uninterruptible(Popen.poll)
+uninterruptible(_LOCAL.__getattr__)
+uninterruptible(_LOCAL.__setattr__)
+uninterruptible(_LOCAL.__delattr__)
 # An executor that other jobs use would lose track of a process.
 uninterruptible(ProcessPoolExecutor.submit)
 # Django would lose track of the transaction, and a handler that goes on would lose its writes.
@@ -90,6 +98,7 @@ class Interrupt:
     def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
         _hook_log_records()
+        _hook_locals()
         with self.lock:
             if self.is_wanted():
                 _waiting[self.thread_id] = self
@@ -195,18 +204,33 @@ def _stack_from(frame: FrameType) -> list[FrameType]:
     return [one for one, _ in walk_stack(frame)]
 
 
+def _raise_if_due() -> None:
+    if due := _waiting.get(threading.get_ident()):
+        frames = _stack_from(sys._getframe())
+        if _is_allowed(frames) and _spares_cleanup(frames, due.since):
+            due.raise_here()
+
+
 @once
 def _hook_log_records() -> None:
     previous = logging.getLogRecordFactory()
 
     def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
-        if due := _waiting.get(threading.get_ident()):
-            frames = _stack_from(sys._getframe())
-            if _is_allowed(frames) and _spares_cleanup(frames, due.since):
-                due.raise_here()
+        _raise_if_due()
         return previous(*args, **kwargs)
 
     set_log_record_factory(create)
+
+
+@once
+def _hook_locals() -> None:
+    previous = _LOCAL.__getattr__
+
+    def read(local: Local, key: str) -> Any:
+        _raise_if_due()
+        return previous(local, key)
+
+    patch(_LOCAL, "__getattr__", read)
 
 
 def release_logging_locks() -> None:

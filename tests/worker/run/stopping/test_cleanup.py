@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import threading
 
 import pytest
+from asgiref.local import Local
+from django.utils.formats import number_format
 
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
-from tests.fix_workers import PATIENCE
+from django_pgjobs.worker.watchdog import frames_of_thread
+from tests.fix_workers import PATIENCE, wait_until
 from tests.interruptions.generated import Handler, play
 
 
@@ -102,6 +106,67 @@ def test_a_loop_that_has_no_safe_point_on_python_3_11_still_ends(impatient):
 
     assert handler.ended_with is JobTimeout
     assert not faults or sys.version_info < (3, 12)
+
+
+@pytest.mark.parametrize("use", ["local.value", "local.value = 2", "del local.value"])
+def test_a_timeout_during_the_wait_for_a_local_leaves_its_lock_free(patient, use):
+    handler = Handler(f"local.value = 1\nready.wait()\n{use}\nwhile True:\n    x = abs(x)")
+    local, ready, looks = Local(), threading.Barrier(2), []
+    if (lock := vars(local).get("_lock")) is None:
+        pytest.skip("this asgiref takes its lock in a with statement")
+    handler.names.update(local=local, ready=ready)
+    thread = handler.thread
+
+    def is_wanted():
+        looks.append(None)
+        return True
+
+    def is_in_local():
+        return frames_of_thread(thread.ident)[0].f_globals["__name__"] == Local.__module__
+
+    thread.start()
+    wait_until(lambda: ready.n_waiting, "the handler has set the value")
+    with lock:
+        ready.wait()
+        wait_until(is_in_local, "the handler waits for the lock")
+        interrupt = interrupts.Interrupt(thread.ident, JobTimeout, threading.Lock(), is_wanted)
+        sender = threading.Thread(target=interrupt.send, daemon=True)
+        sender.start()
+        wait_until(lambda: len(looks) > 2 or not sender.is_alive(), "the sender has looked")
+    thread.join(PATIENCE)
+
+    assert handler.ended_with is JobTimeout
+    assert lock.acquire(blocking=False)
+
+
+def test_handlers_that_take_turns_at_a_local_all_get_their_timeouts(patient):
+    local = Local()
+    handlers = [Handler("while True:\n    hasattr(local, 'value')") for _ in range(6)]
+    for handler in handlers:
+        handler.names["local"] = local
+        handler.thread.start()
+
+    for handler in handlers:
+        assert handler.started.wait(PATIENCE)
+        thread = handler.thread
+        interrupts.Interrupt(thread.ident, JobTimeout, threading.Lock(), thread.is_alive).send()
+        thread.join(PATIENCE)
+        assert handler.ended_with is JobTimeout
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "while True:\n    number_format(x)",
+        "while True:\n    taken.acquire(timeout=0.01)\n    try: x += 1\n    finally: x = 0",
+    ],
+)
+def test_a_handler_that_only_formats_or_waits_in_acquire_gets_its_timeout(patient, loop):
+    handler = Handler(guarded(loop))
+    handler.names.update(number_format=number_format, taken=threading.Lock())
+
+    with handler.names["taken"]:
+        assert handler.interrupt(JobTimeout) == []
 
 
 TRACED = """
