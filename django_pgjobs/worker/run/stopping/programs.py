@@ -32,7 +32,8 @@ from ..stacks import is_inside
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
 
-_WAITS: Final = (Popen.wait.__code__, Popen.communicate.__code__, BaseProcess.join.__code__)
+#: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
+_WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
 _SUBMIT: Final = ProcessPoolExecutor.submit.__code__
 
 #: In the command lines of the processes that multiprocessing starts once, for all of its users.
@@ -95,7 +96,7 @@ def _awaited(job: JobContext) -> list[Any]:
 
 def _waits_for(thread_id: int, program: object) -> bool:
     return any(
-        frame.f_code in _WAITS and local_of(frame, "self") is program
+        frame.f_code.co_qualname in _WAITS and local_of(frame, "self") is program
         for frame in frames_of_thread(thread_id)
     )
 

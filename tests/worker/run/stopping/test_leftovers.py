@@ -7,6 +7,7 @@ import logging
 import os
 import signal
 import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -34,7 +35,7 @@ from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_left
 from django_pgjobs.worker.run.stopping.origins import create_task, fence, is_fenced
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fix_workers import PATIENCE, ROOT, wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.slots import configure, query
 
@@ -87,6 +88,39 @@ def test_a_handler_is_woken_by_killing_only_the_program_that_it_waits_for(job, b
     kill_awaited_programs(job)
 
     assert codes.result(PATIENCE) == (-signal.SIGKILL, 0)
+
+
+UNDER_SENTRY = """
+import sentry_sdk
+# Without a DSN, nothing is sent.
+sentry_sdk.init(dsn="", release="tests", auto_enabling_integrations=False)
+import django, subprocess, threading
+assert "sentry" in subprocess.Popen.wait.__code__.co_filename
+django.setup()
+from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
+job = JobContext(id=-1, name="tests.job", _fence_token=1)
+def handler():
+    set_running_job(job)
+    shared = subprocess.Popen(["cat"], stdin=subprocess.PIPE)
+    print(subprocess.run(["sleep", "20"]).returncode, shared.poll())
+track_programs()
+thread = threading.Thread(target=handler)
+thread.start()
+while thread.is_alive():
+    kill_awaited_programs(job)
+    thread.join(0.05)
+"""
+
+
+@pytest.mark.slow
+def test_an_awaited_program_is_found_although_sentry_has_wrapped_the_wait():
+    command = [sys.executable, "-c", UNDER_SENTRY]
+
+    printed = subprocess.check_output(command, cwd=ROOT, timeout=PATIENCE, text=True)
+
+    assert printed == "-9 None\n"
 
 
 @pytest.mark.parametrize(
