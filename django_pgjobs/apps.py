@@ -198,6 +198,18 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
         changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
+    _warn_of_changed_meanings(using, is_flush="plan" not in kwargs)
+
+
+def _warn_of_changed_meanings(alias: str, *, is_flush: bool) -> None:
+    # This needs the app registry.
+    from .observability.database.deploy_warnings import list_deploy_warnings  # noqa: PLC0415
+
+    # django-tenants migrates each tenant's schema too, where its router excludes this app.
+    if is_flush or not router.allow_migrate(alias, "django_pgjobs"):
+        return
+    for warning in list_deploy_warnings(alias):
+        sys.stderr.write(f"Warning: {warning}\n")
 
 
 def _mark_environment(alias: str, verbosity: int) -> None:

@@ -1,0 +1,192 @@
+"""The warnings of ``migrate`` about stored rows whose meaning the new code changes.
+
+Keys and groups belong to a tenant, so a new ``tenant_by`` detaches the stored ones. An override
+counts per declared period, so a new period changes its rate.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from functools import partial
+from typing import Any, Final
+
+from django.db import DatabaseError, connections
+from django.db.models import Exists, F, OuterRef, Q, QuerySet, Window
+from django.db.models.functions import RowNumber
+
+from ...definitions.arguments.encryption import upcast_arguments
+from ...definitions.definition import JobDefinition
+from ...definitions.registry import registry
+from ...definitions.tenancy.arguments import tenant_of_arguments
+from ...models import ActiveJob, CompletedJob, Limit
+from ...models.internal import JobKey, LimitOverride
+from ...schema.gate_names import DEBOUNCE, KEY, LIMIT
+from ...states import JobStatus
+from ...store.monitoring.server import read_in_time, read_now
+from ..durations import duration
+
+#: The longest that one query may take. No index finds all jobs of a name.
+_TIMEOUT: Final = "5s"
+
+#: How many jobs, and how many keys, of each name are examined: in tenant 0, and in the others.
+_EXAMINED: Final = 100
+
+#: How many rows a warning names.
+_NAMED: Final = 3
+
+#: The period of a limit that declares no rate.
+_DEFAULT_PERIOD: Final = timedelta(minutes=1)
+
+#: Matches the rows of job_keys that are no ``unique_for`` period.
+_GATE: Final = f"^({KEY}|{DEBOUNCE})-?[0-9]+/[0-9a-f]{{32}}"
+
+
+@dataclass(frozen=True, slots=True)
+class _Holding:
+    """A key or a group that a job holds in a tenant."""
+
+    job: ActiveJob | CompletedJob
+    tenant_id: int
+    key: str
+
+
+def list_deploy_warnings(alias: str) -> list[str]:
+    """Return the warnings for a database. A check that can't finish is a warning too."""
+    checks = {
+        "stored jobs have the tenant that tenant_by names": _warn_of_tenants,
+        "overridden limits keep their period": _warn_of_periods,
+    }
+    warnings: list[str] = []
+    for subject, check in checks.items():
+        try:
+            warnings += check(alias)
+        except (DatabaseError, TimeoutError) as error:
+            warnings.append(f"could not check that {subject} in database {alias!r}: {error}")
+    return warnings
+
+
+def _read(rows: QuerySet[Any, Any]) -> list[Any]:
+    found = read_in_time(
+        connections[rows.db], partial(list, rows), timeout=_TIMEOUT, may_scan=True
+    )
+    if found is None:
+        raise TimeoutError(f"a query took over {_TIMEOUT}.")
+    return found
+
+
+def _name_some(labels: Sequence[str]) -> str:
+    return ", ".join(labels[:_NAMED]) + (" and more" if len(labels) > _NAMED else "")
+
+
+# A new tenant_by.
+
+
+def _warn_of_tenants(alias: str) -> Iterator[str]:
+    definitions = {name: one for one in registry if one.tenant_by for name in one.names}
+    if not definitions:
+        return
+    detached: dict[str, list[_Holding]] = defaultdict(list)
+    for held in _list_unfinished(alias, list(definitions)):
+        definition = definitions[held.job.job_name]
+        if _new_tenant(definition, held) != held.tenant_id:
+            detached[definition.name].append(held)
+    for held in _list_detached_periods(alias, definitions):
+        detached[definitions[held.job.job_name].name].append(held)
+    for name, holdings in detached.items():
+        labels = [f"#{one.job.id} ({one.key!r} in tenant {one.tenant_id})" for one in holdings]
+        yield (
+            f"{name} has tenant_by={definitions[name].tenant_by!r}, but stored jobs hold their "
+            f"key or group in another tenant: {_name_some(labels)}. New jobs don't find, replace "
+            "or wait for them, so work can be done twice. Unless you chose that tenant on "
+            "purpose, see 'Adding tenant_by to a job' in the django-pgjobs documentation."
+        )
+
+
+def _new_tenant(definition: JobDefinition, held: _Holding) -> int | None:
+    """Return the tenant that a job would get today. None stands for an unknown one."""
+    try:
+        return tenant_of_arguments(definition, upcast_arguments(held.job, with_files=False))
+    except Exception:
+        # An older payload may lack the argument, and migrate may lack the encryption keys.
+        return held.tenant_id or None
+
+
+def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
+    """Keep the oldest rows of each name, because those are the ones from before a deploy."""
+    partition = [F("job_name"), Q(tenant_id=0)]
+    ranked = rows.annotate(rank=Window(RowNumber(), partition_by=partition, order_by=order))
+    return ranked.filter(rank__lte=_EXAMINED)
+
+
+def _list_unfinished(alias: str, names: Sequence[str]) -> Iterator[_Holding]:
+    jobs = ActiveJob.objects.using(alias)
+    keyed = jobs.filter(
+        Q(idempotency_key__isnull=False)
+        | Q(group_key__isnull=False)
+        | Q(meta__has_key="key_gate"),
+        job_name__in=names,
+    )
+    ids = _read(_oldest(keyed, "id").values_list("id", flat=True))
+    for job in _read(jobs.filter(id__in=ids).order_by("id")):
+        key = (job.meta or {}).get("shared_key") or job.idempotency_key or job.group_key
+        # A debounced job stores only a hash of its key.
+        yield _Holding(job, job.tenant_id, key or "debounced")
+
+
+def _list_detached_periods(
+    alias: str, definitions: dict[str, JobDefinition]
+) -> Iterator[_Holding]:
+    """Yield the ``unique_for`` keys of completed jobs that their new tenant doesn't have."""
+    keys = JobKey.objects.using(alias).filter(
+        job_name__in=list(definitions), expires_at__gt=read_now(connections[alias])
+    )
+    # A key that was copied to another tenant must not take the place of one that wasn't.
+    copies = keys.filter(job_id=OuterRef("job_id")).exclude(tenant_id=OuterRef("tenant_id"))
+    uncopied = keys.filter(~Exists(copies)).exclude(idempotency_key__regex=_GATE)
+    periods = _read(_oldest(uncopied, "job_id"))
+    completed = CompletedJob.objects.using(alias).filter(
+        id__in=[period.job_id for period in periods], status=JobStatus.COMPLETED
+    )
+    holders = {job.id: job for job in _read(completed.defer("result", "log"))}
+    for period in periods:
+        if (holder := holders.get(period.job_id)) is None:
+            continue
+        held = _Holding(holder, period.tenant_id, period.idempotency_key)
+        definition = definitions[period.job_name]
+        tenant = _new_tenant(definition, held)
+        if tenant == held.tenant_id:
+            continue
+        if tenant is None or not _read(keys.filter(pk=(tenant, definition.name, held.key))):
+            yield held
+
+
+# A new period.
+
+
+def _warn_of_periods(alias: str) -> Iterator[str]:
+    """Compare with the stored periods, which only a starting worker replaces."""
+    periods = {limit.name: limit.period or _DEFAULT_PERIOD for limit in registry.limits()}
+    if not periods:
+        return
+    for stored in _read(Limit.objects.using(alias).filter(name__in=list(periods))):
+        period = periods[stored.name]
+        if stored.period != period and (labels := _list_overrides(alias, stored)):
+            yield (
+                f"limit {stored.name!r} now counts per {duration(period)} instead of per "
+                f"{duration(stored.period)}, and so will its overrides once a worker starts: "
+                f"{_name_some(labels)}. Set them again with change_limit(), or in the admin "
+                "under Limits."
+            )
+
+
+def _list_overrides(alias: str, limit: Limit) -> list[str]:
+    """Describe a limit's first overrides of the rate. A pause means the same in any period."""
+    prefix = f"{LIMIT}{limit.name}/"
+    keyed = LimitOverride.objects.using(alias).filter(gate__startswith=prefix, per_period__gt=0)
+    labels = [f"{limit.per_period_override} for all jobs"] if limit.per_period_override else []
+    for override in _read(keyed.order_by("gate")[: _NAMED + 1]):
+        labels.append(f"{override.per_period} for {override.gate.removeprefix(prefix)}")
+    return labels
