@@ -105,7 +105,8 @@ def reminder(declare):
 
 
 def as_from_an_older_release():
-    ActiveJob.objects.update(meta=None)
+    with connection.cursor() as cursor:
+        cursor.execute("UPDATE jobs_active SET meta = nullif(meta - 'reruns', '{}')")
 
 
 class TestTimes:
@@ -125,6 +126,17 @@ class TestTimes:
             as_from_an_older_release()
         for delay in ("5 minutes", "10 minutes"):
             operations.reschedule([job.id], delay=delay)
+
+        assert drain() == 1
+
+    def test_a_debounced_job_from_an_older_release_can_be_postponed(self, declare):
+        @declare(unique_by=[], debounce=5)
+        def remind():
+            Rows().create(remind.using(at=DUE))
+
+        job = remind.using(at=DUE).enqueue()
+        as_from_an_older_release()
+        operations.reschedule([job.id], delay=60)
 
         assert drain() == 1
 

@@ -13,6 +13,9 @@
 -- key_of(job): the key that a job was enqueued with, whether or not it has it in the unique index.
 coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former_key', @job.meta ->> 'expired_key')
 
+-- has_key(job): whether a job has a unique key. A debounced job stores only its key's gate.
+(coalesce(@key_of(@job), @job.meta ->> 'key_gate') IS NOT NULL)
+
 -- key_gate(tenant, name, key): the gate of the jobs that share a key, as in store.enqueue.key_gate.
 (@KEY_GATE || @tenant || '/'
     || substr(encode(sha256(convert_to(@name, 'UTF8') || decode('00', 'hex') || convert_to(@key, 'UTF8')), 'hex'), 1, 32))
@@ -141,7 +144,7 @@ nullif(jsonb_strip_nulls(jsonb_build_object('enqueued_for', @seconds)), '{}')
 -- An enqueue from SQL or by an older release hasn't noted it. If the job has the entry `reruns`, that one stays.
 nullif(
     CASE
-        WHEN @job.claims <= 1 AND @job.scheduled_at <> @job.created_at AND @key_of(@job) IS NOT NULL
+        WHEN @job.claims <= 1 AND @job.scheduled_at <> @job.created_at AND @has_key(@job)
         THEN jsonb_build_object('reruns', @time_note(extract(epoch FROM @job.scheduled_at)))
         ELSE '{}'
     END || coalesce(@meta, '{}'),
