@@ -30,6 +30,11 @@ class Chart:
     levels: list[tuple[int, str]]
     times: list[tuple[float, str]]
 
+    @property
+    def filled(self) -> int:
+        """The number of bars that have a height."""
+        return sum(1 for _tooltip, height, _failures in self.bars if height)
+
 
 def chart_of_counts(
     since: datetime, period: timedelta, completed: Sequence[int], failed: Sequence[int]

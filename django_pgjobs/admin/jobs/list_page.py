@@ -39,7 +39,7 @@ from .columns import COLUMNS, Column, preview_of
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
-from .lists import ALL, BY_STATUS, MEANINGS, JobList, State, Suspension
+from .lists import ALL, ALWAYS_SHOWN, BY_STATUS, MEANINGS, JobList, State, Suspension
 from .paging import Page, read_page
 from .search_notes import explain_empty
 from .tables import visible_jobs
@@ -48,9 +48,6 @@ from .tables import visible_jobs
 PAGE: Final = 100
 
 _FILTERS: Final = ("q", "queue", "job", "tenant", "since")
-
-#: The other states have a tab only while they have jobs.
-_ALWAYS: Final = ("running", "pending", "failed", "completed", "dead")
 
 TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
@@ -250,7 +247,7 @@ def _tabs(
 ) -> Iterator[Tab]:
     yield Tab(_("All"), _query(request, status=None), None, current is None)
     for status, one in BY_STATUS.items():
-        is_unused = status not in {current, *_ALWAYS} and counts.get(str(status)) == Count(0)
+        is_unused = status not in {current, *ALWAYS_SHOWN} and counts.get(str(status)) == Count(0)
         if one.model in jobs and status is not None and not is_unused:
             yield Tab(
                 status.label.capitalize(),

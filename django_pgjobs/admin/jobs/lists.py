@@ -43,6 +43,9 @@ class Suspension(models.TextChoices):
 #: What a tab lists.
 State: TypeAlias = JobStatus | Suspension
 
+#: The other states have a tab or a total only while they have jobs.
+ALWAYS_SHOWN: Final = ("running", "pending", "failed", "completed", "dead")
+
 MEANINGS: Final[dict[State | None, Any]] = {
     JobStatus.RUNNING: _("Claimed by a worker, and not finished yet."),
     JobStatus.PENDING: _("Ready to start as soon as a worker has a free slot."),

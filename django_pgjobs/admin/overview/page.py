@@ -47,12 +47,15 @@ from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
 from .hosts import read_hosts
 from .pauses import describe_pauses
+from .totals import read_totals
 from .webhooks import read_dead_webhooks
 
 Shown = tuple[Problem, Fix | None]
 
 _AT_MOST: Final = 5
 
+#: A chart with fewer bars is mostly empty.
+_BARS_AT_LEAST: Final = 5
 
 _REDRIVES_AT_MOST: Final = 10
 
@@ -208,9 +211,10 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         sees["workers"] = False
     figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
     span = DAY if request.GET.get("span") == "day" else HOUR
+    activity = _read_activity(request, span, health) if sees["queues"] else {}
     return found | {
+        **activity,
         "is_day": span is DAY,
-        "charts": sees["queues"] and _read_charts(request, span),
         "request": request,
         "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
         "retrying": _describe_retries(health) if health else "",
@@ -223,8 +227,21 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_charts(request: HttpRequest, span: Span) -> list[Chart] | None:
-    axis = span.read_start(), span.period
+def _read_activity(request: HttpRequest, span: Span, health: Symptoms | None) -> dict[str, Any]:
+    """Return the totals and the charts. Charts with few bars stay folded until the user asks."""
+    since = span.read_start()
+    charts = _read_charts(request, span, since)
+    is_busy = any(chart.filled >= _BARS_AT_LEAST for chart in charts or ())
+    day_ago = span.end_of(since) - timedelta(days=1)
+    return {
+        "totals": read_totals(request, health.queues, day_ago) if health else [],
+        "charts": charts,
+        "shows_charts": is_busy or "span" in request.GET,
+    }
+
+
+def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Chart] | None:
+    axis = since, span.period
     rows = cached(request, lambda: read_periods(get_connection(), *axis, span.periods), axis)
     if rows is None or not any(map(any, rows)):
         return None if rows is None else []
