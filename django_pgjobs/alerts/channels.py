@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from html import escape
 from textwrap import shorten
 from typing import Any, Final
@@ -17,10 +18,11 @@ from django.utils.translation import gettext as _
 from .. import signals
 from ..conf import PgJobsSettings, get_settings
 from ..observability.durations import duration
+from ..producer.guards.mistakes import is_test_run
 from .alert import Alert
 
-#: Delivers an alert, or raises any exception.
-Channel = Callable[[Alert], None]
+#: Delivers an alert and returns whether anyone got it. Raises any exception to be retried.
+Channel = Callable[[Alert], bool]
 
 #: The timeout of each step of an HTTP request, in seconds.
 _HTTP_TIMEOUT: Final = 10
@@ -29,22 +31,37 @@ _LONGEST_SUBJECT: Final = 200
 
 
 def channels_of(settings: PgJobsSettings) -> dict[str, Channel]:
-    """Return the channels that the project uses, by name."""
+    """Return the channels that the project uses, by name. Without any, alerts aren't set up."""
     has_receivers = signals.problem_started.receivers or signals.problem_ended.receivers
+    emails: Sequence[str] = settings.alert_emails
+    if settings.alert_admins and not (emails or settings.alert_webhook_url or has_receivers):
+        emails = _admins()
     every = (
         ("signal", _send_signal, has_receivers),
-        ("email", _send_email, settings.alert_emails),
+        ("email", partial(_send_email, emails), emails),
         ("webhook", _post_webhook, settings.alert_webhook_url),
     )
     return {name: channel for name, channel, is_used in every if is_used}
 
 
-def _send_signal(alert: Alert) -> None:
+def _admins() -> list[str]:
+    """Return the addresses in ``ADMINS``, except in development and in tests."""
+    # Test runners turn DEBUG off.
+    if project.DEBUG or is_test_run():
+        return []
+    # Before Django 6.0, each is a pair of a name and an address.
+    admins: Sequence[str | Sequence[str]] = project.ADMINS
+    addresses = [one[-1] if isinstance(one, list | tuple) else one for one in admins]
+    return [str(address) for address in addresses if address]
+
+
+def _send_signal(alert: Alert) -> bool:
     signal = signals.problem_ended if alert.ended_at else signals.problem_started
-    signal.send_robust(Alert, alert=alert)
+    responses = signal.send_robust(Alert, alert=alert)
+    return any(not isinstance(response, Exception) for _receiver, response in responses)
 
 
-def _send_email(alert: Alert) -> None:
+def _send_email(recipients: Sequence[str], alert: Alert) -> bool:
     title, body = _wording(alert)
     # shorten() also removes line breaks, which a header must not have.
     subject = shorten(title, _LONGEST_SUBJECT, placeholder=" …")
@@ -52,17 +69,19 @@ def _send_email(alert: Alert) -> None:
         f"{project.EMAIL_SUBJECT_PREFIX}{subject} ({alert.site})",
         f"{title}\n\n{body}\n\n{alert.url or alert.site}\n",
         project.SERVER_EMAIL,
-        get_settings().alert_emails,
+        recipients,
     )
     message.bypass_queue = True  # type: ignore[attr-defined]
     message.send()
+    return True
 
 
-def _post_webhook(alert: Alert) -> None:
+def _post_webhook(alert: Alert) -> bool:
     title, body = _wording(alert)
     # Slack reads <…> as a link or a mention.
     text = escape(f"{title} ({alert.site})\n{body}\n{alert.url}".rstrip(), quote=False)
     request(str(get_settings().alert_webhook_url), json.dumps({"text": text}).encode())
+    return True
 
 
 def _wording(alert: Alert) -> tuple[str, str]:

@@ -43,6 +43,9 @@ _CAUSE_WITHIN: Final = 12
 _DELIVER_WITHIN: Final = timedelta(days=1)
 _MOST_UNDELIVERED: Final = 200
 
+#: The heartbeat stops when no channel has delivered an alert for this many intervals.
+_UNHEARD_FOR: Final = 30
+
 #: Jobs that were held up are late for a while after the cause is fixed, under any of these.
 _BACKLOGS: Final = frozenset({Kind.LATE_QUEUE, Kind.BLOCKED, Kind.STALLED_BATCH})
 
@@ -91,6 +94,8 @@ class Ledger:
         deliveries: oldest first.
         outage_id: the id that the lease's holder would give an outage's alert; see outages.py.
         checked_at: when it last checked.
+        unheard_at: when the first alert was queued after which no channel has delivered any.
+        unheard_channels: the channels that it was queued for.
     """
 
     incidents: dict[str, Incident] = field(default_factory=dict)
@@ -98,6 +103,8 @@ class Ledger:
     deliveries: list[Delivery] = field(default_factory=list)
     outage_id: str | None = None
     checked_at: datetime | None = None
+    unheard_at: datetime | None = None
+    unheard_channels: list[str] = field(default_factory=list)
 
     @property
     def is_open(self) -> bool:
@@ -172,6 +179,8 @@ class Ledger:
         age = now - self.incidents[key].started_at
         if age < problem.grace:
             return False
+        if problem.is_urgent:
+            return True
         if problem.kind is Kind.UNRESPONSIVE_WORKER:
             # It has already missed two heartbeats, and is only reported until its leases expire.
             return True
@@ -215,6 +224,30 @@ class Ledger:
             < _DELIVER_WITHIN
         ][-_MOST_UNDELIVERED:]
 
+    def expect_delivery(
+        self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
+    ) -> None:
+        """Start to wait for a delivery if one of these alerts is bad news, or stop waiting."""
+        if self.unheard_at is not None:
+            # A recovery is remembered for long enough that the outside monitor has called.
+            is_over = not self.recovered and not any(one.alert for one in self.incidents.values())
+            is_given_up = not self.deliveries and now - self.unheard_at >= _DELIVER_WITHIN
+            # New channels don't get old alerts, so they couldn't end the wait.
+            if is_over or is_given_up or sorted(channels) != self.unheard_channels:
+                self.unheard_at = None
+        if self.unheard_at is None and channels and any(not one.ended_at for one in alerts):
+            self.unheard_at = now
+            self.unheard_channels = sorted(channels)
+
+    def note_delivery(self, at: datetime) -> None:
+        """Record that a channel delivered an alert at that time."""
+        if self.unheard_at is not None and at >= self.unheard_at:
+            self.unheard_at = None
+
+    def is_unheard(self, now: datetime, interval: timedelta) -> bool:
+        """Return whether no channel has been able to deliver an alert for too long."""
+        return self.unheard_at is not None and now - self.unheard_at >= _UNHEARD_FOR * interval
+
     def to_json(self) -> str:
         """Return the state to store."""
         return json.dumps(dataclasses.asdict(self), default=datetime.isoformat)
@@ -233,6 +266,8 @@ class Ledger:
             deliveries=[_build(Delivery, one) for one in state.get("deliveries", [])],
             outage_id=state.get("outage_id"),
             checked_at=state.get("checked_at") and datetime.fromisoformat(state["checked_at"]),
+            unheard_at=state.get("unheard_at") and datetime.fromisoformat(state["unheard_at"]),
+            unheard_channels=state.get("unheard_channels", []),
         )
 
 

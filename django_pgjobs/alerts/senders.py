@@ -55,6 +55,7 @@ class Sender:
 
     Attributes:
         call: the delivery in flight.
+        delivered_at: when an alert last reached someone, on the monotonic clock.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class Sender:
         self._failures = 0
         self._busy_until = 0.0
         self.call: Future[None] | None = None
+        self.delivered_at: float | None = None
 
     def tick_off(self, deliveries: Iterable[Delivery]) -> None:
         """Remove this channel from the deliveries that it has made."""
@@ -102,7 +104,8 @@ class Sender:
         if self._name == "signal":
             # A retry would repeat the signal for the receivers that have already had it.
             self._delivered.append(alert)
-        self._channel(alert)
+        if self._channel(alert):
+            self.delivered_at = monotonic()
         # Also after the deadline, which saves the retry.
         self._delivered.append(alert)
 

@@ -7,6 +7,9 @@ again when the lease expires, and keep no connection in between.
 An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
 it has been delivered. So it is sent once, or twice if its process dies between those two steps.
 
+If no channel can deliver, the heartbeat stops, so that the outside monitor calls instead.
+That wait is stored too, so it continues after a restart.
+
 An outage of the database can't be stored there; see outages.py.
 """
 
@@ -26,6 +29,7 @@ from typing import Final
 import psycopg
 from django.utils.translation import gettext as _
 
+from .. import signals
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.registry import registry
 from ..observability.database.schema import first_line
@@ -83,6 +87,12 @@ class Watcher:
             name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
             for name, channel in channels_of(settings).items()
         }
+        #: The channels that can report a problem. A receiver of recoveries alone can't.
+        self._reporters = [
+            name for name in self._senders if name != "signal" or signals.problem_started.receivers
+        ]
+        #: The server's clock and the monotonic one, at the last check.
+        self._clocks: tuple[datetime, float] | None = None
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
         #: The expiry of that process's lease, and when to give up waiting for it to change.
@@ -155,6 +165,8 @@ class Watcher:
                 pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
+            self._clocks = (lease.now, monotonic())
+            self._note_deliveries(self._ledger)
             _log(self._outages.take_over(self._ledger, lease.now))
             if is_settling:
                 self._ledger.resume(lease.now, self._interval)
@@ -164,7 +176,7 @@ class Watcher:
                 problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
             self._note(self._ledger, problems, ongoing_keys(symptoms), lease.now)
             if symptoms.vitals.leader_id is not None:
-                self._send_heartbeat()
+                self._send_heartbeat(self._ledger, lease.now)
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
         _log(self._outages.note_success(self._term))
@@ -191,12 +203,19 @@ class Watcher:
             return False
         for sender in self._senders.values():
             sender.tick_off(self._ledger.deliveries)
+        self._note_deliveries(self._ledger)
         state = self._ledger.to_json()
         if not save_alerts(self._session.connection, state, watcher_id=self._id, term=term):
             self._ledger = None
             # If every check outlasts the lease, let the new holder finish its own.
             self._check_at = monotonic() + _YIELD_FOR * self._seconds
         return self._ledger is not None
+
+    def _note_deliveries(self, ledger: Ledger) -> None:
+        times = [one.delivered_at for one in self._senders.values() if one.delivered_at]
+        if times and self._clocks:
+            now, checked_at = self._clocks
+            ledger.note_delivery(now + timedelta(seconds=max(times) - checked_at))
 
     def _save_outages(self) -> None:
         for sender in self._senders.values():
@@ -245,13 +264,21 @@ class Watcher:
             database=self._settings.database,
         )
         ledger.add(alerts, self._senders, now=now)
+        ledger.expect_delivery(alerts, self._reporters, now=now)
         _log(alerts)
 
-    def _send_heartbeat(self) -> None:
+    def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
         url, database = self._settings.alert_heartbeat_url, self._settings.database
         # Only for the first database, or one shard's heartbeats would hide another's silence.
-        if url and not get_shards()[database].number and monotonic() >= self._heartbeat_at:
-            self._heartbeat_at = monotonic() + (_HEARTBEAT_EVERY - 0.5) * self._seconds
+        if not url or get_shards()[database].number or monotonic() < self._heartbeat_at:
+            return
+        self._heartbeat_at = monotonic() + (_HEARTBEAT_EVERY - 0.5) * self._seconds
+        if ledger.is_unheard(now, self._interval):
+            logger.warning(
+                "PGJOBS['ALERT_HEARTBEAT_URL'] is not requested, because no channel has delivered "
+                "an alert. Run manage.py pgjobs_test_alert, and see the problems in the admin."
+            )
+        else:
             start_call(partial(request, url), database).add_done_callback(_log_heartbeat)
 
 

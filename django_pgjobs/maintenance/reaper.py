@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
@@ -36,6 +37,8 @@ from ..store.monitoring.statistics import (
     count_minute,
 )
 from .service import Report
+
+logger = logging.getLogger("django_pgjobs.maintenance")
 
 #: The fraction of a lease that may pass unobserved. A worker renews at least every third of a
 #: lease, so its leases outlast that much, and it renews them within that much.
@@ -142,10 +145,25 @@ class Reaper:
             now=now,
         )
         for attempt in reaped:
+            _log_loss(attempt)
             signals.attempt_lost.send_robust(type(self), attempt=attempt)
         count_endings(connection, reaped, lost=reaped)
         return Report(
             touched=[attempt.id for attempt in reaped], is_full=len(reaped) >= batch_size
+        )
+
+
+def _log_loss(attempt: ReapedAttempt) -> None:
+    # A death is logged as an error, by a receiver of attempt_lost.
+    if attempt.status != JobStatus.DEAD:
+        logger.warning(
+            "attempt lost: its lease expired. id=%s name=%s attempt=%s queue=%s worker=%s",
+            attempt.id,
+            attempt.job_name,
+            attempt.attempt,
+            attempt.queue_name,
+            attempt.worker_id,
+            extra={"job_id": attempt.id, "job_name": attempt.job_name},
         )
 
 

@@ -116,6 +116,7 @@ OF_THE_SITE = {
     "clock",
     "maintenance",
     "unsynced_schedules",
+    "crashing_workers",
     "killed_while_stopping",
 }
 

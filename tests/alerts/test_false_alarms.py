@@ -5,31 +5,15 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.alerts.ledger import Ledger
-from django_pgjobs.alerts.watcher import Watcher, ongoing_keys, problems_to_alert
+from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability.status import health, lateness
 from django_pgjobs.store.alerts import save_alerts, take_alerts
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
+from tests.alerts.watching import alerts_within
 from tests.observability.backlogs import SECOND, ago, blocked, failing, lose_worker, set_up_site
-
-
-def alerts_within(seconds, connection, ledger=None, start=None):
-    """Return the alerts that are sent if nothing changes for that long."""
-    symptoms, ledger = health.read_symptoms(connection, get_settings()), ledger or Ledger()
-    # The checks of the server also see the sessions of other tests.
-    problems = [
-        one for one in problems_to_alert(symptoms) if one.kind != "database" or "partit" in one.key
-    ]
-    start, ongoing = start or factories.server_now(), ongoing_keys(symptoms)
-    return [
-        alert
-        for at in range(0, seconds + 1, 10)
-        for alert in ledger.note(
-            problems, ongoing, now=start + at * SECOND, interval=10 * SECOND, database="default"
-        )
-    ]
 
 
 @pytest.fixture

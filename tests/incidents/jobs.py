@@ -19,6 +19,8 @@ if "INCIDENT_LONGEST_IDLE" in os.environ:
 
 IS_BROKEN = get_settings().release == "2.0"
 
+_MEMORY = threading.Lock()
+
 
 @job
 def send_mail(*, seconds: float = 0) -> None:
@@ -75,6 +77,15 @@ def export(context: JobContext) -> None:
 def resize() -> None:
     if IS_BROKEN:
         os.kill(os.getpid(), signal.SIGKILL)
+
+
+@job
+def thumbnail() -> None:
+    """One fits in the worker's memory. A second one at the same time invokes the OOM killer."""
+    if not _MEMORY.acquire(blocking=False):
+        os.kill(os.getpid(), signal.SIGKILL)
+    time.sleep(1)
+    _MEMORY.release()
 
 
 @job(timeout=timedelta(hours=1))

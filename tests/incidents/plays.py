@@ -263,6 +263,27 @@ def test_a_job_kills_its_workers(site, on_call):
     on_call.recovered(completed=1, name="resize")
 
 
+def test_the_only_process_keeps_running_out_of_memory(site, on_call):
+    worker = site.worker("--maintain")
+    on_call.shell("enqueue_many([thumbnail.prepare() for _ in range(4)])")
+
+    def has_finished():
+        nonlocal worker
+        if worker.poll() is not None:
+            worker = site.worker("--maintain")
+        return on_call.count("completed", "thumbnail") == 4
+
+    on_call.wait(has_finished, "the jobs")
+    assert "thumbnail" in on_call.paged("Workers keep crashing").title
+    assert "Lower the worker's concurrency" in site.mail.messages[0].get_content()
+    worker.terminate()
+    site.pgjobs["RELEASE"] = "1.1"
+    site.worker("--maintain", "--concurrency", "1")
+    on_call.shell("enqueue_many([thumbnail.prepare() for _ in range(4)])")
+
+    on_call.recovered(completed=8, name="thumbnail")
+
+
 def test_the_workers_lack_the_code(site, on_call, worker):
     site.environment["INCIDENT_NAME"] = "new_digest"
     on_call.shell("enqueue_many([digest.prepare() for _ in range(5)])")

@@ -193,3 +193,16 @@ def lose_worker(name):
     last_seen = ago(40 * SECOND)
     factories.JobWorkerFactory(worker_id=name, started_at=last_seen, heartbeat_at=last_seen)
     factories.running_job(worker=name, job_name="shop.resize")
+
+
+def crashed(worker, *, recovered=SECOND, name="shop.resize", **fields):
+    """Add a job that has succeeded since the reaper recovered it from a worker."""
+    values = {"error_class": "django_pgjobs.exceptions.LeaseLost", "fingerprint": f"lost {name}"}
+    return factories.JobAttemptFactory(
+        job_id=factories.completed_job(job_name=name).pk,
+        job_name=name,
+        worker_id=worker,
+        outcome="lost",
+        finished_at=ago(recovered),
+        **values | fields,
+    )

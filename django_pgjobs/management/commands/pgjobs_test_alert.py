@@ -44,13 +44,16 @@ class Command(PrintingCommand):
             database=settings.database,
             started_at=datetime.now(UTC),
         )
-        sends = {name: partial(channel, alert) for name, channel in channels_of(settings).items()}
+        sends: dict[str, Callable[[], object]] = {
+            name: partial(channel, alert) for name, channel in channels_of(settings).items()
+        }
         if settings.alert_heartbeat_url:
             sends["heartbeat"] = partial(request, settings.alert_heartbeat_url)
         if not sends:
+            admins = " Alerts go to ADMINS only if DEBUG is off." if settings.alert_admins else ""
             raise CommandError(
                 "No alerts are configured. Set PGJOBS['ALERT_EMAILS'] or "
-                "PGJOBS['ALERT_WEBHOOK_URL'], or connect a receiver to problem_started."
+                f"PGJOBS['ALERT_WEBHOOK_URL'], or connect a receiver to problem_started.{admins}"
             )
         if not alert.url:
             self.stderr.write("Alerts have no link to the admin. Set PGJOBS['ALERT_ADMIN_URL'].")
@@ -68,7 +71,7 @@ class Command(PrintingCommand):
             raise CommandError("The test alert was not delivered. " + "; ".join(failures))
 
 
-def _watch(send: Callable[[], None], enqueues: list[str]) -> None:
+def _watch(send: Callable[[], object], enqueues: list[str]) -> None:
     """Call ``send``, and collect the statements with which it enqueues jobs."""
 
     def note(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:

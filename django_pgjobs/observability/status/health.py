@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ...conf import PgJobsSettings
+from ...conf import PgJobsSettings, get_settings
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.refusals import public_reason
 from ...policies import ON_TIME
@@ -45,6 +45,7 @@ from ...store.monitoring.server import (
 from ...store.monitoring.stuck import BlockedJobs, Failures
 from ...store.monitoring.undone import list_expired_jobs
 from ...store.monitoring.workers import (
+    CrashedWorker,
     UnresponsiveWorker,
     UnsyncedSchedules,
     Vitals,
@@ -57,6 +58,7 @@ from ...store.schedules import LateSchedule, list_late_schedules
 from ...store.shards.ids import list_held_tenants
 from ..errors import is_muted
 from .causes import capped, fold
+from .crashes import problems_of_crashes, read_repeated_crashes
 from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
     dead_jobs_problem,
@@ -131,6 +133,7 @@ class Symptoms:
         stalls: what is waiting because the server's clock was set back.
         occupancy: by late queue, what keeps its jobs from starting.
         has_unchecked_dead: whether customers' dead webhooks may hide jobs from ``dead``.
+        crashed: the workers that were recently lost with jobs in flight, if that keeps happening.
     """
 
     queues: list[QueueState]
@@ -155,6 +158,7 @@ class Symptoms:
     stalls: list[ClockStall]
     occupancy: dict[str, Occupancy] = dataclasses.field(default_factory=dict)
     has_unchecked_dead: bool = False
+    crashed: list[CrashedWorker] = dataclasses.field(default_factory=list)
 
     @cached_property
     def problems(self) -> list[Problem]:
@@ -201,6 +205,7 @@ class Symptoms:
             *problems_of_refused_jobs(self.refused),
             *problems_of_maintenance(self.vitals),
             *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
+            *problems_of_crashes(self.crashed, get_settings().lease_duration),
             *problems_of_shutdowns(backlog.failures),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *map(unsynced_schedules_problem, self.unsynced),
@@ -293,6 +298,11 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         shown = [b for b in read_breakers(connection) if not b.keyed_by or b.state != "closed"]
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
         dead, has_unchecked_dead = _find_dead_jobs(connection, now)
+        silent = list_unresponsive_workers(
+            connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
+        )
+        backlog = read_backlog(connection, now, settings.expected_waits, shown)
+        muted = list_muted_errors(connection, release=settings.current_release)
         return Symptoms(
             queues=queues,
             occupancy=read_occupancy(connection, queues, settings.unresponsive_after),
@@ -309,16 +319,22 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
             refused=_read_refused_jobs(connection),
-            silent=list_unresponsive_workers(
-                connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
+            silent=silent,
+            crashed=read_repeated_crashes(
+                connection,
+                settings,
+                now=now,
+                failures=backlog.failures,
+                silent=silent,
+                muted=muted,
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
-            backlog=read_backlog(connection, now, settings.expected_waits, shown),
+            backlog=backlog,
             losses=read_losses(connection, now, settings.expected_cancellations),
             stalled=read_stalls(connection, now, settings.expected_waits),
             pauses=read_job_pauses(connection),
-            muted=list_muted_errors(connection, release=settings.current_release),
+            muted=muted,
             slow_limits=settings.slow_limits,
             mode=read_server_mode(connection),
             stalls=list_clock_stalls(connection),

@@ -77,6 +77,7 @@ class Kind(StrEnum):
     DEAD_JOBS = "dead_jobs"
     FAILING = "failing"
     UNRESPONSIVE_WORKER = "unresponsive_worker"
+    CRASHING_WORKERS = "crashing_workers"
     KILLED_WHILE_STOPPING = "killed_while_stopping"
     BREAKER = "breaker"
     TENANT_MOVE = "tenant_move"
@@ -123,6 +124,7 @@ class Problem:
         job_name: the name of the jobs that are dead.
         advice: the sentence of ``detail`` that says to redrive them.
         error_classes: what tells them from others with their fingerprint, as in a filter.
+        is_urgent: whether its alert is sent at once, without waiting to see if it lasts.
     """
 
     text: str
@@ -148,6 +150,7 @@ class Problem:
     advice: str = ""
     tenant_id: int = 0
     error_classes: str = ""
+    is_urgent: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)

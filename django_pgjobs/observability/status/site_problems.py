@@ -102,7 +102,7 @@ def unresponsive_worker_problem(
         sequels = (Kind.NO_WORKERS, *(key_of("queue", name) for name in unserved))
     return describe(
         text % values,
-        _("In flight: %(names)s.") % {"names": _first_of(worker.job_names)},
+        _("In flight: %(names)s.") % {"names": first_of(worker.job_names)},
         retry,
         _("A job with no attempts left becomes dead instead."),
         advice,
@@ -133,13 +133,14 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
     if names:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),
-            _("In flight: %(names)s.") % {"names": _first_of(names)},
+            _("In flight: %(names)s.") % {"names": first_of(names)},
             _("Lower SHUTDOWN_TIMEOUT, or allow more time before SIGKILL."),
             kind=Kind.KILLED_WHILE_STOPPING,
         )
 
 
-def _first_of(names: Iterable[str]) -> str:
+def first_of(names: Iterable[str]) -> str:
+    """Return the first few distinct names, and the number of the others."""
     distinct = list(dict.fromkeys(names))
     more = f" (+{grouped(len(distinct) - _NAMED)})" if len(distinct) > _NAMED else ""
     return ", ".join(distinct[:_NAMED]) + more
@@ -170,7 +171,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
 def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
     return describe(
         _("Schedules differ between the workers' code and the database: %(names)s.")
-        % {"names": _first_of(schedules.names)},
+        % {"names": first_of(schedules.names)},
         _("Run manage.py migrate with the current code, and restart workers that run other code."),
         kind=Kind.UNSYNCED_SCHEDULES,
         key=key_of(Kind.UNSYNCED_SCHEDULES, schedules.owner),
@@ -226,7 +227,7 @@ def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
-    first = _first_of(gate_label(key.name) for key in opened) + "."
+    first = first_of(gate_label(key.name) for key in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",

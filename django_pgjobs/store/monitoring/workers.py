@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Final
 
 from ..execute import Executor, WorkerId, execute, fetch_row, fetch_rows
@@ -37,6 +38,27 @@ class UnresponsiveWorker:
     lease_left: timedelta | None
     job_names: list[str]
     is_replaced: bool
+
+
+@dataclass(frozen=True, slots=True)
+class CrashedWorker:
+    """A worker that was lost with jobs in flight, without having been told to stop.
+
+    Attributes:
+        job_names: the distinct names of those jobs.
+        tenants: the tenants that they belong to, without 0.
+        age: the time since its jobs were recovered or, until then, since it was last seen.
+        recovered_at: when the reaper ended its attempts; None if it hasn't yet.
+        started_at: None once it has been removed from the list of workers.
+        seen_at: its last heartbeat or claim; None when ``started_at`` is.
+    """
+
+    job_names: list[str]
+    tenants: list[int]
+    age: timedelta
+    recovered_at: datetime | None
+    started_at: datetime | None
+    seen_at: datetime | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +109,26 @@ def list_unresponsive_workers(
     """Return the workers that may be dead."""
     params = {"unresponsive_after": unresponsive_after, "limit": limit}
     return fetch_rows(connection, "observe/list_unresponsive_workers", params, UnresponsiveWorker)
+
+
+def list_crashed_workers(
+    connection: Executor,
+    *,
+    fingerprints: Collection[str],
+    muted_names: Collection[str],
+    since: datetime,
+    unresponsive_after: timedelta,
+    most: int,
+) -> list[CrashedWorker]:
+    """Return the workers whose loss neither a deploy nor a poison pill explains."""
+    params = {
+        "fingerprints": list(fingerprints),
+        "muted_names": list(muted_names),
+        "since": since,
+        "unresponsive_after": unresponsive_after,
+        "most": most,
+    }
+    return fetch_rows(connection, "observe/list_crashed_workers", params, CrashedWorker)
 
 
 def read_vitals(connection: Executor, *, lost_after: timedelta) -> Vitals:

@@ -58,10 +58,7 @@ SELECT job_workers.worker_id,
     clock_timestamp() - job_workers.heartbeat_at AS silence,
     greatest(interval '0', held.lease_expires - clock_timestamp()) AS lease_left,
     held.job_names,
-    EXISTS (
-        SELECT FROM job_workers AS newer
-        WHERE newer.started_at > job_workers.heartbeat_at AND newer.queues && job_workers.queues
-    ) AS is_replaced
+    @is_replaced(job_workers) AS is_replaced
 FROM job_workers
 CROSS JOIN LATERAL (
     SELECT count(*)::integer AS running,
@@ -76,6 +73,103 @@ WHERE job_workers.heartbeat_at < statement_timestamp() - %(unresponsive_after)s:
     AND held.running > 0
 ORDER BY job_workers.heartbeat_at
 LIMIT %(limit)s::integer
+
+
+-- observe/list_crashed_workers: list the workers that were lost with jobs in flight, in the release that is running.
+--
+-- fingerprints        text[]       those of the attempts that the reaper has ended after a crash
+-- muted_names         text[]       ignore the jobs with these names
+-- since               timestamptz  only workers that were lost after this time
+-- unresponsive_after  interval     the time without a heartbeat after which a worker is unresponsive
+-- most                int          read only this many of each fingerprint's latest attempts
+--
+-- Returns one row per worker; see CrashedWorker for the columns.
+-- Index   job_attempts_fingerprint and job_attempts_pkey, in every partition since then, and jobs_active_running
+WITH lost AS (
+    SELECT attempt.worker_id,
+        attempt.job_id,
+        attempt.job_name,
+        attempt.queue_name,
+        attempt.tenant_id,
+        attempt.release,
+        attempt.started_at AS claimed_at,
+        attempt.finished_at AS recovered_at
+    FROM unnest(%(fingerprints)s::text[]) AS given (fingerprint)
+    CROSS JOIN LATERAL (
+        SELECT job_attempts.worker_id,
+            job_attempts.job_id,
+            job_attempts.job_name,
+            job_attempts.queue_name,
+            job_attempts.tenant_id,
+            job_attempts.release,
+            job_attempts.started_at,
+            job_attempts.finished_at,
+            job_attempts.outcome
+        FROM job_attempts
+        WHERE job_attempts.fingerprint = given.fingerprint
+            AND job_attempts.finished_at > %(since)s::timestamptz
+        ORDER BY job_attempts.finished_at DESC
+        LIMIT (SELECT %(most)s::integer)
+    ) AS attempt
+    WHERE attempt.outcome = 'lost'
+    UNION ALL
+    -- The reaper has yet to end these. A replacement shows that their worker is dead, not just busy.
+    SELECT job_workers.worker_id,
+        jobs_active.id,
+        jobs_active.job_name,
+        jobs_active.queue_name,
+        jobs_active.tenant_id,
+        job_workers.release,
+        jobs_active.locked_at,
+        NULL
+    FROM job_workers
+    JOIN jobs_active ON jobs_active.locked_by = job_workers.worker_id
+    WHERE @is_running(jobs_active)
+        AND job_workers.heartbeat_at > %(since)s::timestamptz
+        AND job_workers.heartbeat_at < statement_timestamp() - %(unresponsive_after)s::interval
+        AND NOT job_workers.is_stopping
+        AND @is_replaced(job_workers)
+),
+crashed AS (
+    SELECT lost.worker_id,
+        array_agg(DISTINCT lost.job_name) AS job_names,
+        array_agg(lost.job_id) AS job_ids,
+        @tenants_of(lost) AS tenants,
+        min(lost.queue_name) AS queue_name,
+        max(lost.release) AS release,
+        max(lost.claimed_at) AS claimed_at,
+        max(lost.recovered_at) AS recovered_at
+    FROM lost
+    WHERE lost.job_name <> ALL (%(muted_names)s::text[])
+    GROUP BY lost.worker_id
+)
+SELECT crashed.job_names,
+    crashed.tenants,
+    statement_timestamp() - coalesce(crashed.recovered_at, worker.heartbeat_at) AS age,
+    crashed.recovered_at,
+    worker.started_at,
+    CASE WHEN worker.worker_id IS NOT NULL THEN greatest(worker.heartbeat_at, worker.started_at, crashed.claimed_at) END AS seen_at
+FROM crashed
+LEFT JOIN job_workers AS worker ON worker.worker_id = crashed.worker_id
+LEFT JOIN LATERAL (
+    SELECT job_workers.release
+    FROM job_workers
+    WHERE crashed.queue_name = ANY (job_workers.queues)
+    ORDER BY job_workers.started_at DESC
+    LIMIT 1
+) AS newest ON true
+-- A worker that was alive has let these leases expire, as after a progress_timeout.
+WHERE (worker.heartbeat_at > crashed.recovered_at - %(unresponsive_after)s::interval) IS NOT TRUE
+    -- A deploy has killed it, or may have fixed the cause.
+    AND (nullif(crashed.release, '') <> newest.release) IS NOT TRUE
+    AND NOT EXISTS (
+        SELECT FROM job_attempts
+        WHERE job_attempts.job_id = ANY (crashed.job_ids)
+            AND job_attempts.finished_at > %(since)s::timestamptz
+            AND job_attempts.finished_at > crashed.recovered_at
+            AND job_attempts.error_class = @poison_pill()
+    )
+ORDER BY age DESC
 
 
 -- observe/read_vitals: read the vital signs of workers, maintenance and leases.

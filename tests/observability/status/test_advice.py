@@ -138,6 +138,12 @@ def a_worker_that_vanished(site, request):
     running_for(worker="gone:1:a")
 
 
+@case(Kind.CRASHING_WORKERS, "Lower the worker's concurrency", nearest="a_worker_that_vanished")
+def workers_that_keep_crashing(site, request):
+    rows.crashed("gone:1:a", recovered=2 * MINUTE)
+    rows.crashed("gone:2:a")
+
+
 @case(Kind.KILLED_WHILE_STOPPING, "Lower SHUTDOWN_TIMEOUT", nearest="a_worker_that_vanished")
 def a_shutdown_that_was_cut_short(site, request):
     job = factories.waiting_job("retryable", due_in=MINUTE)

@@ -32,3 +32,9 @@ ON CONFLICT (job_id) DO UPDATE
 SET fence_token = excluded.fence_token
 WHERE kept.fence_token <= excluded.fence_token
 RETURNING kept.job_id
+
+-- is_replaced(worker): whether another worker for one of its queues has started since a worker was last seen.
+EXISTS (
+    SELECT FROM job_workers AS newer
+    WHERE newer.started_at > @worker.heartbeat_at AND newer.queues && @worker.queues
+)

@@ -1,0 +1,97 @@
+"""Workers that keep crashing. One crash needs no operator, because its jobs are retried.
+
+Jobs that only exceed the memory together all succeed in the end, so nothing else reports them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from django.utils.translation import gettext as _
+
+from ...conf import PgJobsSettings
+from ...exceptions import LeaseLost
+from ...states import KILLED_WHILE_STOPPING
+from ...store.execute import Executor
+from ...store.monitoring.stuck import Failures
+from ...store.monitoring.workers import CrashedWorker, UnresponsiveWorker, list_crashed_workers
+from ..database.findings import grouped
+from ..errors import is_muted
+from .problems import COUNT_AT_MOST, Kind, Problem, describe
+from .site_problems import first_of
+
+#: How long a crash counts.
+_CRASHED_WITHIN: Final = timedelta(hours=1)
+
+#: A poison pill takes two workers with it. From this many on, the alert doesn't wait, because
+#: the process that would send it may be the next to crash.
+_URGENT_FROM: Final = 3
+
+_LEASE_LOST: Final = f"{LeaseLost.__module__}.{LeaseLost.__qualname__}"
+
+
+def read_repeated_crashes(
+    connection: Executor,
+    settings: PgJobsSettings,
+    *,
+    now: datetime,
+    failures: Sequence[Failures],
+    silent: Sequence[UnresponsiveWorker],
+    muted: Mapping[str, int],
+) -> list[CrashedWorker]:
+    """Return the workers that crashed recently, or none if they all went down together."""
+    losses = [one for one in failures if _is_crash(one)]
+    recent = {one.fingerprint for one in losses if one.last_age < _CRASHED_WITHIN}
+    if not recent and not silent:
+        return []
+    workers = list_crashed_workers(
+        connection,
+        fingerprints=recent,
+        muted_names={one.job_name for one in losses if is_muted(one.fingerprint, 0, muted)},
+        since=now - _CRASHED_WITHIN,
+        unresponsive_after=settings.unresponsive_after,
+        most=COUNT_AT_MOST,
+    )
+    return workers if _is_repeated(workers, settings.lease_duration) else []
+
+
+def _is_crash(failures: Failures) -> bool:
+    was_stopping = failures.fingerprint.startswith(KILLED_WHILE_STOPPING)
+    return failures.error_class == _LEASE_LOST and not was_stopping
+
+
+def _is_repeated(workers: Sequence[CrashedWorker], lease: timedelta) -> bool:
+    """Return whether one worker crashed after another. Losing a whole host is one crash."""
+    # The leases of workers that die together expire within a heartbeat of each other.
+    recoveries = [one.recovered_at for one in workers if one.recovered_at]
+    if recoveries and max(recoveries) - min(recoveries) >= lease:
+        return True
+    # In a fast loop, the next crash comes sooner, and maintenance may never get to run.
+    starts = [one.started_at for one in workers if one.started_at]
+    last_signs = [one.seen_at for one in workers if one.seen_at]
+    return bool(starts) and max(starts) > min(last_signs)
+
+
+def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> Iterator[Problem]:
+    """Yield one problem for the result of ``read_repeated_crashes``, unless that is empty."""
+    if not workers:
+        return
+    counts = Counter(name for worker in workers for name in worker.job_names)
+    names = first_of(name for name, _count in counts.most_common())
+    is_urgent = len(workers) >= _URGENT_FROM
+    yield describe(
+        _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},
+        _("Workers lost in the last hour: %(count)s.") % {"count": grouped(len(workers))},
+        _("The usual cause is that the jobs together need more memory than the worker may use."),
+        _("Lower the worker's concurrency."),
+        kind=Kind.CRASHING_WORKERS,
+        tenants=[tenant for worker in workers for tenant in worker.tenants],
+        age=max(worker.age for worker in workers),
+        size=len(workers),
+        is_urgent=is_urgent,
+        # The suspects now run alone. If one is a poison pill, its death is the better alert.
+        grace=timedelta(0) if is_urgent else 2 * lease,
+    )
