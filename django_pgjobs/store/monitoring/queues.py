@@ -30,6 +30,7 @@ class QueueState:
         oldest_ungated_age: the same age among the jobs that have not waited for a limit or group.
         free: how many of the slots were free at the workers' last heartbeats.
         shrunk_for: the least memory, in bytes, of a worker that has reduced its slots to fit.
+        resumes_in: the time until its pause ends; None if the pause has no end.
     """
 
     queue_name: str
@@ -48,6 +49,7 @@ class QueueState:
     oldest_ungated_age: timedelta | None = None
     free: int = 0
     shrunk_for: int | None = None
+    resumes_in: timedelta | None = None
 
     @property
     def is_busy(self) -> bool:

@@ -122,7 +122,8 @@ SELECT names.queue_name,
     coalesce(queue_config.target, %(target)s::interval) AS target,
     coalesce(queue_config.paused_by, '') AS paused_by,
     coalesce(queue_config.pause_reason, '') AS pause_reason,
-    clock_timestamp() - queue_config.paused_at AS paused_for
+    clock_timestamp() - queue_config.paused_at AS paused_for,
+    queue_config.paused_until - clock_timestamp() AS resumes_in
 FROM names
 LEFT JOIN waiting ON waiting.queue_name = names.queue_name
 LEFT JOIN owned ON owned.queue_name = names.queue_name
