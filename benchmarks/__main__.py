@@ -44,7 +44,7 @@ from . import (
 from .context import Context
 from .database import server
 from .ordinary import cases as ordinary
-from .peers import comparing
+from .peers import comparing, memory
 from .peers.catalogue import PEERS
 from .report import Report
 
@@ -67,6 +67,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "steady": steady.run,
     "ordinary": ordinary.run,
     "mixed": mixed.run,
+    "memory": memory.run,
     "startup": startup.run,
     "brokers": brokers.run,
     "celery": celery_tasks.run,

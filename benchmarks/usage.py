@@ -50,6 +50,12 @@ def resident_megabytes(pid: int) -> int:
     return int(_read(pid, "statm").split()[1]) * os.sysconf("SC_PAGE_SIZE") // 2**20
 
 
+def peak_megabytes(pid: int) -> int:
+    """Return the largest resident set size that a process has had."""
+    kilobytes = _read(pid, "status").partition("VmHWM:")[2].split()[0]
+    return int(kilobytes) // 2**10
+
+
 def count_connections(pid: int, port: int) -> int:
     """Return how many IPv4 connections to a port a process holds, without its children."""
     files = {Path(os.path.realpath(link)).name for link in Path(f"/proc/{pid}/fd").iterdir()}

@@ -19,6 +19,7 @@ class Peer:
         settings: description of those that differ from its defaults.
         variables: environment variables for these settings.
         jobs: the backlog in ``steps``.
+        extras: packages that its jobs need. They get it an environment of its own.
     """
 
     name: str
@@ -28,6 +29,7 @@ class Peer:
     settings: str
     variables: Mapping[str, str] = field(default_factory=dict)
     jobs: int = 20_000
+    extras: tuple[str, ...] = ()
 
     @property
     def is_ours(self) -> bool:

@@ -38,14 +38,16 @@ def environment(peer: Peer, python: str) -> Path:
     Raises:
         Unavailable: pip does not install it.
     """
-    directory = home() / "peers" / f"{peer.package}-{python_version(Path(python))}"
+    name = "-".join([peer.package, *peer.extras, python_version(Path(python))])
+    directory = home() / "peers" / name
     interpreter = directory / "bin" / "python"
     if not (directory / ".ready").exists():
         shutil.rmtree(directory, ignore_errors=True)
         # Not every interpreter ships with pip, so our own pip installs the packages.
         _run([python, "-m", "venv", "--without-pip", str(directory)])
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
-        _run([*pip, "--python", str(interpreter), "install", *_requirements(peer)])
+        packages = [*_requirements(peer), *peer.extras]
+        _run([*pip, "--python", str(interpreter), "install", *packages])
         (directory / ".ready").touch()
     return interpreter
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 # Every queue logs at WARNING. LOGGING is not enough: a worker command may set its own level.
 logging.disable(logging.INFO)
 
-peer = os.environ["BENCHMARK_PEER"]
+peer = os.environ["BENCHMARK_PEER"].partition(",")[0]
 parts = urlsplit(os.environ["DATABASE_URL"])
 
 SECRET_KEY = "for-benchmarks-only"  # noqa: S105
@@ -48,5 +48,6 @@ BACKENDS: dict[str, dict[str, Any]] = {
         },
     },
 }
-INSTALLED_APPS = [BACKENDS[peer]["app"]]
-TASKS = {"default": BACKENDS[peer]["task"]}
+if peer in BACKENDS:
+    INSTALLED_APPS = [BACKENDS[peer]["app"]]
+    TASKS = {"default": BACKENDS[peer]["task"]}
