@@ -15,7 +15,7 @@ from django.db import connection
 from django.db.models import F, Manager
 
 from django_pgjobs import JobContext, Snooze, enqueue_many, operations
-from django_pgjobs.exceptions import LeaseLost
+from django_pgjobs.exceptions import LeaseLost, StorageUnavailable
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.testing import advance, run_jobs
@@ -79,6 +79,7 @@ DISTURBANCES = {
     "retry": raising(ConnectionError),
     "snooze": raising(Snooze(60)),
     "sleep": lambda context: context.sleep("rest", "5 minutes"),
+    "requeue": raising(StorageUnavailable("The storage is down.")),
     "lost lease": lose_lease,
     "redrive": raising(ValueError),
 }
