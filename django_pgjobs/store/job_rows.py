@@ -183,6 +183,7 @@ class ClaimedJob:
         waited_ms: How long the job had been due when it was claimed.
         created_us: When it was enqueued, in microseconds since 1970.
         expires_in: Seconds from its claim to its expiry, if that was still to come.
+        has_key: It has a unique key, so its handler may enqueue a duplicate of it.
         is_capped: Its tenant has a cap, so another job can start when this attempt ends.
         gates: The gates that the end of this attempt can open: its limits, its group, and itself.
         breaker: Its circuit breaker, if that is a keyed one.
@@ -211,6 +212,7 @@ class ClaimedJob:
     waited_ms: int = 0
     created_us: int = 0
     expires_in: float | None = None
+    has_key: bool = True
     # A claim returns the fields above, in this order. The worker sets the others.
     _: KW_ONLY
     is_capped: bool = False

@@ -240,6 +240,7 @@ def test_a_claimed_job_has_its_fields_in_the_order_of_the_list():
         "waited_ms",
         "created_us",
         "expires_in",
+        "has_key",
     )
 
 

@@ -29,6 +29,7 @@ class RerunState:
     """What an attempt remembers, to judge the enqueues of its own key.
 
     Attributes:
+        has_key: The job has a unique key. Without one, it can't enqueue its own.
         payload: The claimed payload.
         started_at: When the attempt began, on the monotonic clock.
         hook_ids: The ``id()`` of each commit hook that the handler's code has registered.
@@ -38,6 +39,7 @@ class RerunState:
         has_rerun: A save in this attempt has already asked for a rerun.
     """
 
+    has_key: bool = True
     payload: str = field(default="{}", repr=False)
     started_at: float = 0.0
     hook_ids: set[int] = field(default_factory=set)

@@ -16,6 +16,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.models import Manager, Model, QuerySet
 from django.dispatch import Signal
 
+from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext, rerun_state, running_job
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
@@ -35,9 +36,18 @@ class Origin(Enum):
 _awaited_from: Final = ContextVar("pgjobs_awaited_from", default=Origin.HANDLER)
 
 
-def own_caller(definition: JobDefinition) -> JobContext | None:
-    """Return the running job, if it has this definition."""
+def _keyed_caller() -> JobContext | None:
+    """Return the running job, unless it has no key to enqueue, and so needs no stack walk."""
     caller = running_job()
+    if caller is None or isinstance(caller, ChunkedJob):
+        # Any job of its chunk may have a key.
+        return caller
+    return caller if rerun_state(caller).has_key else None
+
+
+def own_caller(definition: JobDefinition) -> JobContext | None:
+    """Return the running job, if it has a key and this definition."""
+    caller = _keyed_caller()
     return caller if caller is not None and caller.name in definition.names else None
 
 
@@ -82,7 +92,7 @@ def noting_awaits(call: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitabl
 
     @wraps(call)
     async def call_in_thread(*args: Any, **kwargs: Any) -> Any:
-        caller = running_job()
+        caller = _keyed_caller()
         if caller is None or (definition := registry.peek(caller.name)) is None:
             return await call(*args, **kwargs)
         with noting_async_caller(definition):
@@ -99,7 +109,7 @@ def noting_hooks(on_commit: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(on_commit)
     def register(self: BaseDatabaseWrapper, func: object, *args: Any, **kwargs: Any) -> None:
-        if (caller := running_job()) and (definition := registry.peek(caller.name)):
+        if (caller := _keyed_caller()) and (definition := registry.peek(caller.name)):
             hook_ids = rerun_state(caller).hook_ids
             if find_origin(caller, definition) is Origin.SAVE:
                 # An earlier hook may have had the same id.

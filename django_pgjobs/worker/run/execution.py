@@ -401,6 +401,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
         mark_final_error(attempt.context, error)
         raise error
     reruns = rerun_state(attempt.context)
+    reruns.has_key = job.has_key
     reruns.payload = job.payload
     reruns.started_at = monotonic()
     start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)

@@ -11,12 +11,13 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from asgiref.sync import sync_to_async
-from django.db import connection
+from django.db import connection, transaction
 from django.db.models import F, Manager
 
 from django_pgjobs import JobContext, Snooze, enqueue_many, operations
 from django_pgjobs.exceptions import LeaseLost, StorageUnavailable
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.producer.keys import origins
 from django_pgjobs.store.maintenance.upkeep import reap_leases
 from django_pgjobs.testing import advance, run_jobs
 
@@ -293,3 +294,18 @@ def test_an_async_handler_can_catch_a_frozen_exception(declare, unique_by):
     pay.enqueue()
 
     assert [run.result for run in run_jobs()] == [402]
+
+
+@pytest.mark.parametrize(("key", "walks"), [(None, False), ("a", True)])
+def test_only_a_job_with_a_key_walks_its_stack(declare, monkeypatch, key, walks):
+    frames = []
+    monkeypatch.setattr(origins, "walk_stack", lambda frame: frames.append(frame) or ())
+
+    @declare
+    async def export():
+        await sync_to_async(transaction.on_commit)(dict)
+
+    export.using(idempotency_key=key).enqueue()
+    run_jobs()
+
+    assert bool(frames) is walks

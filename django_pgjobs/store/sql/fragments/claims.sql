@@ -48,10 +48,11 @@ RETURNING job.@CLAIMED EXCLUDE (attempt, payload, meta),
         (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
     ) AS waited_ms,
     @microseconds(job.created_at) AS created_us,
-    CASE WHEN job.expires_at > job.locked_at THEN date_part('epoch', job.expires_at) - date_part('epoch', job.locked_at) END AS expires_in
+    CASE WHEN job.expires_at > job.locked_at THEN date_part('epoch', job.expires_at) - date_part('epoch', job.locked_at) END AS expires_in,
+    @has_key(job) AS has_key
 
 -- claimed_columns(): the columns of mark_running, in the order of ClaimedJob.
-claimed.@CLAIMED, claimed.refused_by, claimed.waited_ms, claimed.created_us, claimed.expires_in
+claimed.@CLAIMED, claimed.refused_by, claimed.waited_ms, claimed.created_us, claimed.expires_in, claimed.has_key
 
 -- is_pending_by_name(job, front, queue): whether a job is in jobs_active_names, at or behind a row of tenants_with_jobs.
 -- The bound on claim_order rules out the dead entries before that row without reading the table.
