@@ -13,7 +13,7 @@ from ..conf import get_connection, get_settings
 from ..models import TenantConfig
 from ..observability.tenant_names import tenant_in
 from ..store.shards.ids import list_held_tenants
-from .common.base import ConfigAdmin
+from .common.base import ConfigAdmin, reason_field
 from .common.fields import IntegerField, count_field
 from .common.lists import ListPage
 from .lazy import views
@@ -44,6 +44,7 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
         min_value=-10,
         max_value=10,
     )
+    reason = reason_field(required=False)
 
     class Meta:
         model = TenantConfig
@@ -56,12 +57,22 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
     form = TenantForm
     list_template = "pgjobs/tenants.html"
-    pages: ClassVar[Any] = {"tenant": lambda: views.tenant_detail.show_tenant}
+    pages: ClassVar[Any] = {
+        "tenant": lambda: views.tenant_detail.show_tenant,
+        "cap": lambda: views.tenant_caps.CAP.view,
+        "uncap": lambda: views.tenant_caps.UNCAP.view,
+    }
     ordering = ("tenant_id",)
 
     def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> Any:
         """Lock the key of an existing row: changing it would insert a second row."""
         return ("tenant_id",) if obj else ()
+
+    def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
+        """Ask for a reason only if the form can be saved."""
+        is_editable = obj is None or self.has_change_permission(request, obj)
+        fields = super().get_fields(request, obj)
+        return [name for name in fields if is_editable or name != "reason"]
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         return super().has_change_permission(request, obj) and not _is_held(obj)

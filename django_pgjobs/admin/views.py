@@ -9,11 +9,11 @@ from ..observability.status import disruptions
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
-from . import errors, tenant_detail, tenant_pages, tenant_search, worker_pages
+from . import errors, tenant_caps, tenant_detail, tenant_pages, tenant_search, worker_pages
 from .audit import pages as audit_pages
 from .common import changelists, markup, tags, tenancy, timeouts
 from .confirmations import bulk
-from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages
+from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages, limit_pauses
 from .job_names import actions as name_actions
 from .job_names import pages as name_pages
 from .jobs import actions as job_actions
@@ -43,6 +43,7 @@ __all__ = [
     "job_list",
     "limit_overrides",
     "limit_pages",
+    "limit_pauses",
     "limits",
     "markup",
     "monitoring_lists",
@@ -62,6 +63,7 @@ __all__ = [
     "tables",
     "tags",
     "tenancy",
+    "tenant_caps",
     "tenant_detail",
     "tenant_pages",
     "tenant_search",

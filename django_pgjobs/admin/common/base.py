@@ -321,6 +321,7 @@ class ConfigAdmin(GuardedAdmin):
         written = {
             name: "…" if name == "payload" else str(form.cleaned_data[name])
             for name in form.changed_data
+            if name != "reason"
         }
         alias = get_settings().database
         with transaction.atomic(using=alias), bound_on_server(connections[alias]):
@@ -330,6 +331,7 @@ class ConfigAdmin(GuardedAdmin):
                 f"change {self.opts.verbose_name_raw}",
                 str(obj),
                 tenants=_tenants_of(obj),
+                reason=form.cleaned_data.get("reason", ""),
                 details=written,
             )
         tenant = getattr(obj, "tenant_id", None)
@@ -343,7 +345,7 @@ class ConfigAdmin(GuardedAdmin):
 
     def written_fields(self, form: forms.ModelForm[Any]) -> list[str]:
         """Return the fields to write when a row is changed."""
-        return list(form.changed_data)
+        return [name for name in form.changed_data if name != "reason"]
 
     def values_for_all_shards(self, form: forms.ModelForm[Any]) -> dict[str, Any]:
         """Return the changed values, or else all: saving again updates a shard that was down."""

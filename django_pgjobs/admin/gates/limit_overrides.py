@@ -24,11 +24,12 @@ from ...observability.durations import duration
 from ...schema.gate_names import LIMIT
 from ...shards import on_shard
 from ...store.gates.overrides import may_override_keys
+from ...store.monitoring.stuck import list_limit_rules
 from ..common.base import LinkedAdmin, is_storable, reason_field
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
 from .limit_pages import label_keys
-from .limits import resume_field
+from .limits import resume_field, without_pause
 
 _HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
 
@@ -47,7 +48,8 @@ class OverrideForm(forms.Form):
 
     def read_numbers(self) -> dict[str, int | None]:
         """Return the numbers to write. None removes one."""
-        return {option: self.cleaned_data[option] for option in COLUMNS}
+        numbers: dict[str, int | None] = {option: self.cleaned_data[option] for option in COLUMNS}
+        return {**numbers, **without_pause(self, COLUMNS)}
 
 
 class NewOverrideForm(OverrideForm):
@@ -94,9 +96,7 @@ def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """Override the limit ``name`` for a stored ``key``, or else for one that the user enters."""
     if not page.has_change_permission(request):
         raise PermissionDenied
-    limit = page.get_object(request, request.GET.get("name", ""))
-    if limit is None:
-        raise Http404("There is no such limit.")
+    limit = find_limit(page, request)
     if not page.has_change_permission(request, limit):
         raise PermissionDenied
     key = request.GET.get("key", "")
@@ -125,14 +125,28 @@ def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     )
 
 
-def _form_of_key(data: Any, limit: Limit, key: str) -> OverrideForm:
+def find_limit(page: LinkedAdmin, request: HttpRequest) -> Limit:
+    """Return the limit in ``?name=``, or raise Http404."""
+    limit: Limit | None = page.get_object(request, request.GET.get("name", ""))
+    if limit is None:
+        raise Http404("There is no such limit.")
+    return limit
+
+
+def check_key(key: str) -> None:
+    """Raise Http404 unless a job can have this stored key."""
     tenant, arguments = split_key(key)
     if not is_storable(tenant or 0) or (arguments and not is_text(arguments, LONGEST)):
         raise Http404("No job can have this key.")
-    return OverrideForm(data, initial={"key": key, **_read_override(limit, key)})
 
 
-def _read_override(limit: Limit, key: str) -> dict[str, Any]:
+def _form_of_key(data: Any, limit: Limit, key: str) -> OverrideForm:
+    check_key(key)
+    return OverrideForm(data, initial={"key": key, **read_override(limit, key)})
+
+
+def read_override(limit: Limit, key: str) -> dict[str, Any]:
+    """Return the numbers of a key's own override; empty if it has none."""
     if not may_override_keys(get_connection()):
         return {}
     stored = LimitOverride.objects.filter(gate=f"{LIMIT}{limit.name}/{key}")
@@ -155,6 +169,18 @@ def _save(page: LinkedAdmin, request: HttpRequest, limit: Limit, form: OverrideF
     text = _("Limit %(name)s was changed only for %(key)s.")
     values = {"name": limit.name, "key": label_keys([key])[key]}
     page.message_user(request, text % values, messages.SUCCESS)
+    if resume:
+        warn_if_paused(page, request, limit, key)
+
+
+def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
+    """Warn if jobs that were just resumed still can't start, and return whether that is so."""
+    subject = f"{limit.name}/{key}" if key else limit.name
+    is_paused = any(rule.is_zero for rule in list_limit_rules(get_connection(), [subject]))
+    if is_paused:
+        text = _("The jobs are still paused: the limit is 0 for their tenant, or for all jobs.")
+        page.message_user(request, text, messages.WARNING)
+    return is_paused
 
 
 def _describe(limit: Limit, key: str) -> list[str]:
@@ -171,7 +197,7 @@ def _describe(limit: Limit, key: str) -> list[str]:
     if 0 in {limit.at_a_time_override, limit.per_period_override}:
         others = _("The limit is paused for all jobs. An override applies once that is lifted.")
     tenant, arguments = split_key(key)
-    if arguments and _read_override(limit, shared_key({}, (), tenant_id=tenant)):
+    if arguments and read_override(limit, shared_key({}, (), tenant_id=tenant)):
         inherited = _(
             "The tenant has an override too, on its own row. It applies where a field is empty, "
             "and its 0 pauses all keys."

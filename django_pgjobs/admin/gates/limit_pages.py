@@ -217,16 +217,17 @@ def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Pag
 
 def label_keys(keys: Sequence[str]) -> dict[str, str]:
     """Return how each key of a limit is shown: with its tenant's name, if there is one."""
-    parts = {key: split_key(key) for key in keys}
-    names = names_of(tenant for tenant, _arguments in parts.values() if tenant is not None)
-    labels = {}
-    for key, (tenant, arguments) in parts.items():
-        if tenant is None or tenant not in names:
-            labels[key] = key
-        else:
-            label = _("tenant %(id)s") % {"id": label_of(tenant, names)}
-            labels[key] = f"{label}, {arguments}" if arguments else label
-    return labels
+    names = names_of(tenant for tenant, _arguments in map(split_key, keys) if tenant is not None)
+    return {key: label_key(key, names) for key in keys}
+
+
+def label_key(key: str, names: dict[int, str]) -> str:
+    """Like ``label_keys``, with the tenants' names at hand."""
+    tenant, arguments = split_key(key)
+    if tenant is None or tenant not in names:
+        return key
+    label = _("tenant %(id)s") % {"id": label_of(tenant, names)}
+    return f"{label}, {arguments}" if arguments else label
 
 
 def _line_of(row: LimitRow, key_label: str) -> LimitLine:

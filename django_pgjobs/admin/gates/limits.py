@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, ClassVar, Final
 
 from django import forms
@@ -20,12 +21,22 @@ _HELP: Final = gettext_lazy("Leave empty to use the value in the code. 0 blocks 
 
 
 def resume_field() -> forms.BooleanField:
-    """Return the checkbox that ends the wait after ``LimitExhausted``."""
+    """Return the checkbox that ends a pause, and the wait after ``LimitExhausted``."""
     return forms.BooleanField(
         label=gettext_lazy("Resume now"),
-        help_text=gettext_lazy("If a job has reported the limit as exhausted, end the wait."),
+        help_text=gettext_lazy(
+            "Remove a 0 above, and end the wait if a job has reported the limit as exhausted."
+        ),
         required=False,
     )
+
+
+def without_pause(form: forms.BaseForm, names: Iterable[str]) -> dict[str, None]:
+    """Return None for each of these fields that "Resume now" clears: a 0 that was there before."""
+    if not form.cleaned_data.get("resume"):
+        return {}
+    zeros = [name for name in names if form.cleaned_data.get(name) == 0]
+    return dict.fromkeys(name for name in zeros if name not in form.changed_data)
 
 
 class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -48,7 +59,10 @@ class LimitAdmin(ConfigAdmin, ListPage):
     form = LimitForm
     list_template = "pgjobs/limits.html"
     change_form_template = "pgjobs/limit.html"
-    pages: ClassVar[Any] = {"override": lambda: views.limit_overrides.override_view}
+    pages: ClassVar[Any] = {
+        "override": lambda: views.limit_overrides.override_view,
+        "resume": lambda: views.limit_pauses.RESUME.view,
+    }
     fields: ClassVar[Any] = (
         "name",
         "at_a_time",
@@ -76,6 +90,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Override the limit on all shards."""
         values = self.values_for_all_shards(form)
+        values |= without_pause(form, views.limits.COLUMNS.values())
         numbers = {
             option: values[name] for option, name in views.limits.COLUMNS.items() if name in values
         }

@@ -59,6 +59,7 @@ from ...store.shards.ids import list_held_tenants
 from ..errors import is_muted
 from .causes import capped, fold
 from .crashes import problems_of_crashes, read_repeated_crashes
+from .deliberate_holds import DeliberateHolds
 from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
     dead_jobs_problem,
@@ -68,6 +69,7 @@ from .job_problems import (
     problems_of_refused_jobs,
     unchecked_dead_jobs_problem,
 )
+from .json_rows import breaker_as_dict, queue_as_dict, schedule_as_dict
 from .late_queues import Occupancy, read_occupancy
 from .lateness import (
     REFUSED_WITHIN,
@@ -134,6 +136,7 @@ class Symptoms:
         occupancy: by late queue, what keeps its jobs from starting.
         has_unchecked_dead: whether customers' dead webhooks may hide jobs from ``dead``.
         crashed: the workers that were recently lost with jobs in flight, if that keeps happening.
+        holds_fail: whether the jobs that wait for a deliberate hold count as late.
     """
 
     queues: list[QueueState]
@@ -159,6 +162,7 @@ class Symptoms:
     occupancy: dict[str, Occupancy] = dataclasses.field(default_factory=dict)
     has_unchecked_dead: bool = False
     crashed: list[CrashedWorker] = dataclasses.field(default_factory=list)
+    holds_fail: bool = True
 
     @cached_property
     def problems(self) -> list[Problem]:
@@ -189,13 +193,19 @@ class Symptoms:
 
     @cached_property
     def _every_problem(self) -> list[Problem]:
-        backlog, dead = self.backlog, _unmuted(self.dead, self.muted)
+        queues = self.queues
+        backlog = self.backlog
+        if not self.holds_fail:
+            holds = DeliberateHolds(queues, backlog, self.pauses, self.occupancy)
+            queues = holds.queues()
+            backlog = holds.backlog()
+        dead = _unmuted(self.dead, self.muted)
         latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
         late = filter(is_late, backlog.blocked)
         gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
         breakers = [one for one in self.breakers if BREAKER + one.name not in backlog.excused]
         problems = [
-            *problems_of_queues(self.queues, self.vitals, gated, self.occupancy),
+            *problems_of_queues(queues, self.vitals, gated, self.occupancy),
             *(
                 dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
                 for one in dead
@@ -221,7 +231,7 @@ class Symptoms:
         traced = Tracer(
             backlog,
             others=problems,
-            queues=self.queues,
+            queues=queues,
             breakers=[one for one in self.breakers if key_of("breaker", one.name) in known],
             pauses=self.pauses,
             muted={
@@ -290,8 +300,10 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
         )
 
 
-def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
-    """Return the data from which problems are derived, read in one transaction."""
+def read_symptoms(
+    connection: psycopg.Connection[Any], settings: PgJobsSettings, mode: ServerMode | None = None
+) -> Symptoms:
+    """Return the data from which problems are derived. Pass the ``mode`` if it is known."""
     with read_only(connection):
         defaults, now = measure_defaults(connection), read_now(connection)
         # There can be many per-key breakers, so leave out the closed ones.
@@ -336,7 +348,8 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             pauses=read_job_pauses(connection),
             muted=muted,
             slow_limits=settings.slow_limits,
-            mode=read_server_mode(connection),
+            holds_fail=settings.holds_fail_health,
+            mode=mode or read_server_mode(connection),
             stalls=list_clock_stalls(connection),
         )
 
@@ -449,42 +462,3 @@ def _unmuted(dead: Collection[DeadJobs], muted: dict[str, int]) -> list[DeadJobs
         for jobs in dead
         if not is_muted(jobs.fingerprint, totals[jobs.job_name, jobs.fingerprint], muted)
     ]
-
-
-# The rows of a health report as plain values for JSON, with durations in seconds.
-
-
-def schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:
-    return {
-        "schedule": schedule.name,
-        "tenant": schedule.tenant_id,
-        "due_at": schedule.due_at.isoformat(),
-        "late_by_seconds": schedule.late_by.total_seconds(),
-        "problem": schedule.problem,
-    }
-
-
-def breaker_as_dict(breaker: BreakerState) -> dict[str, Any]:
-    return {
-        "breaker": breaker.name,
-        "state": breaker.state,
-        "reason": breaker.reason,
-        "successes": breaker.successes,
-        "failures": breaker.failures,
-    }
-
-
-def queue_as_dict(queue: QueueState) -> dict[str, Any]:
-    age = queue.oldest_pending_age
-    return {
-        "queue": queue.queue_name,
-        "is_paused": queue.is_paused,
-        "pending": queue.pending,
-        "has_more_pending": queue.pending >= COUNT_AT_MOST,
-        "running": queue.running,
-        "oldest_pending_age_seconds": None if age is None else age.total_seconds(),
-        "target_seconds": queue.target.total_seconds(),
-        "tenants": len(queue.tenants),
-        "workers": queue.workers,
-        "slots": queue.slots,
-    }

@@ -56,6 +56,7 @@ class LimitRule:
     Attributes:
         has_override: whether the gate's key or its tenant has an override.
         is_key_paused: whether that override is 0.
+        is_key_capped: whether it lets jobs run, but allows less than other keys get.
     """
 
     name: str
@@ -65,6 +66,7 @@ class LimitRule:
     gate: str
     has_override: bool
     is_key_paused: bool
+    is_key_capped: bool = False
 
     @property
     def is_zero(self) -> bool:

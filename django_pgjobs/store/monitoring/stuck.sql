@@ -168,7 +168,8 @@ SELECT rule.name,
     rule.period,
     asked.gate,
     rule.has_override,
-    rule.is_key_paused
+    rule.is_key_paused,
+    @is_key_capped(rule) AS is_key_capped
 FROM (SELECT @LIMIT_GATE || unnest(%(names)s::text[]) AS gate) AS asked
 CROSS JOIN LATERAL @limit_rule(asked.gate) AS rule
 

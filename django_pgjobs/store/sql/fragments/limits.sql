@@ -75,3 +75,12 @@ LEFT JOIN LATERAL (
     ORDER BY limit_uses.used_at, limit_uses.total
     LIMIT 1
 ) AS first ON true
+
+-- is_key_capped(rule): whether a limit_rule lets a tenant's or key's jobs run, but allows them less than the others.
+(least(@rule.concurrency, @rule.per_period) > 0 AND EXISTS (
+    SELECT
+    FROM limits AS general
+    WHERE general.name = @rule.name
+        AND (@rule.concurrency < coalesce(general.at_a_time_override, general.at_a_time, 2147483647)
+            OR @rule.per_period < coalesce(general.per_period_override, general.per_period, 2147483647))
+))

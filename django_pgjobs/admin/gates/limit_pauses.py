@@ -1,0 +1,87 @@
+"""The confirmation that resumes a limit that is set to 0, for all jobs or for one key."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from django import forms
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils.translation import gettext as _
+
+from ...administration.operations.limit_keys import override_key
+from ...administration.operations.limits import CHANGE_LIMIT, COLUMNS, override_limit
+from ...exceptions import OperationError
+from ...models import Limit
+from ...shards import on_shard
+from ..common.base import LinkedAdmin
+from ..common.links import url_of_overview
+from ..confirmations.base import Confirmation
+from .limit_overrides import check_key, find_limit, read_override, warn_if_paused
+from .limit_pages import label_keys
+
+
+class Paused(NamedTuple):
+    """A limit, and one of its stored keys. The key is empty for all jobs."""
+
+    limit: Limit
+    key: str
+
+    def read_zeros(self) -> list[str]:
+        """Return the numbers that are overridden with 0."""
+        if self.key:
+            numbers = read_override(self.limit, self.key)
+        else:
+            numbers = {option: getattr(self.limit, column) for option, column in COLUMNS.items()}
+        return [option for option, number in numbers.items() if number == 0]
+
+
+class _Resume(Confirmation[Paused]):
+    """Removes only the zeros, because the other number may be a customer's plan."""
+
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        limit = find_limit(page, request)
+        if not page.has_change_permission(request, limit):
+            raise PermissionDenied
+        key = request.GET.get("key", "")
+        check_key(key)
+        return self.confirm(page, request, Paused(limit, key))
+
+    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Paused) -> dict[str, Any]:
+        limit, key = subject
+        if key:
+            title = _("Resume limit %(name)s for %(key)s?")
+            effect = _("This removes the override of 0. Any other override stays.")
+        else:
+            title = _("Resume limit %(name)s?")
+            effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
+        return {
+            "title": title % {"name": limit.name, "key": label_keys([key])[key]},
+            "paragraphs": [effect],
+            "button": _("Resume"),
+            "back": url_of_overview(request),
+        }
+
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, subject: Paused, form: forms.Form
+    ) -> HttpResponse | None:
+        limit, key = subject
+        reason = form.cleaned_data["reason"]
+        lifted: dict[str, Any] = dict.fromkeys(subject.read_zeros())
+        try:
+            with on_shard(None):
+                if lifted and key:
+                    override_key(request.user, limit.name, key, reason, **lifted)
+                elif lifted:
+                    override_limit(request.user, limit.name, reason, **lifted)
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        if not warn_if_paused(page, request, limit, key):
+            text = _("The jobs were resumed.") if lifted else _("The jobs were not paused.")
+            page.message_user(request, text, messages.SUCCESS if lifted else messages.INFO)
+        return HttpResponseRedirect(url_of_overview(request))
+
+
+RESUME: Final = _Resume(permission=CHANGE_LIMIT)

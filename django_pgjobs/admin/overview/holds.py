@@ -1,0 +1,220 @@
+"""The overview's list of holds: what is paused or capped, by whom, why, and how to resume it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+import psycopg
+from django.http import HttpRequest
+from django.utils.translation import gettext as _
+
+from ...administration.access.actors import may, shown
+from ...administration.operations import PAUSE_QUEUE
+from ...administration.operations.limits import CHANGE_LIMIT
+from ...administration.operations.tenant_caps import CHANGE_TENANT
+from ...conf import PgJobsSettings
+from ...definitions.gates.keys import shared_key, split_key
+from ...observability.durations import duration
+from ...observability.status.health import Symptoms, read_symptoms
+from ...observability.status.lateness import GATES_EACH, is_late
+from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
+from ...observability.tenant_names import label_of, names_of
+from ...schema.gate_names import LIMIT, PAUSE
+from ...store.monitoring.holds import StoredHold, list_holds
+from ...store.monitoring.server import ServerMode
+from ...store.monitoring.stuck import BlockedJobs
+from ..common.links import admin_url
+from ..gates.limit_pages import label_key
+from ..tenant_caps import describe_cap
+
+#: How many holds of each kind are read, and how far a tenant's pending jobs are counted.
+_READ_AT_MOST: Final = 20
+_COUNTED_AT_MOST: Final = 1_000
+
+
+@dataclass(frozen=True, kw_only=True)
+class SymptomsWithHolds(Symptoms):
+    """Also has the holds on limits, keys and tenants. Workers may not read who has set them."""
+
+    holds: list[StoredHold]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HoldNotice:
+    """A hold, and the button that ends it. What the user may not see or do is empty.
+
+    Attributes:
+        jobs: how many jobs are waiting for it.
+        has_more: whether there are more than were counted.
+        ends_in: None if it has no end time.
+    """
+
+    text: str
+    actor: str
+    reason: str
+    age: timedelta | None
+    jobs: int
+    has_more: bool
+    label: str
+    url: str
+    ends_in: timedelta | None = None
+
+    @property
+    def facts(self) -> str:
+        """Its backlog, who has set it, and when it ends."""
+        jobs = counted(self.jobs, has_more=self.has_more)
+        sentences = [_("Waiting jobs: %(jobs)s.") % {"jobs": jobs}]
+        if self.actor and self.age is not None:
+            values = {"actor": shown(self.actor), "time": duration(self.age)}
+            sentences.append(_("Set by %(actor)s %(time)s ago.") % values)
+        if self.ends_in is not None:
+            left = duration(max(self.ends_in, timedelta(0)))
+            sentences.append(_("It ends in %(time)s.") % {"time": left})
+        return " ".join(sentences)
+
+
+def read_with_holds(
+    connection: psycopg.Connection[Any], settings: PgJobsSettings, mode: ServerMode | None = None
+) -> SymptomsWithHolds:
+    """Return what ``read_symptoms`` does, and the holds."""
+    symptoms = read_symptoms(connection, settings, mode)
+    blocked = [jobs for jobs in symptoms.backlog.blocked if jobs.gate.startswith(LIMIT)]
+    waiting = [queue for queue in symptoms.queues if queue.pending]
+    late = [queue for queue in waiting if queue.queue_name in symptoms.occupancy]
+    holds = list_holds(
+        connection,
+        waiting={gate for jobs in blocked for gate in _overrides_of(jobs.gate)},
+        late={gate for jobs in filter(is_late, blocked) for gate in _overrides_of(jobs.gate)},
+        # A queue's tenants don't include 0.
+        waiting_tenants={0, *(tenant for queue in waiting for tenant in queue.tenants)},
+        late_tenants={tenant for queue in late for tenant in queue.tenants},
+        queues=[queue.queue_name for queue in waiting],
+        walked=GATES_EACH,
+        counted=_COUNTED_AT_MOST,
+        most=_READ_AT_MOST,
+    )
+    return SymptomsWithHolds(**vars(symptoms), holds=holds)
+
+
+def _overrides_of(gate: str) -> set[str]:
+    """Return the gates whose overrides apply at a gate: its own, its tenant's and its limit's."""
+    limit, _slash, key = gate.partition("/")
+    tenant, _arguments = split_key(key)
+    if tenant is None:
+        return {gate, limit}
+    return {gate, limit, f"{limit}/{shared_key({}, (), tenant_id=tenant)}"}
+
+
+def describe_holds(
+    request: HttpRequest, health: SymptomsWithHolds | None, problems: Collection[Problem]
+) -> list[HoldNotice]:
+    """Return the holds that the user may see and no problem shows, the largest backlog first."""
+    if health is None:
+        return []
+    notices: list[HoldNotice] = []
+    if may(request.user, "django_pgjobs.view_activejob"):
+        notices += _of_pauses(request, health, {(one.kind, one.name) for one in problems})
+    holds = [hold for hold in health.holds if _may_view(request, hold)]
+    tenants = [_tenant_of(hold) for hold in holds]
+    names = names_of((tenant for tenant in tenants if tenant), timeout="1s")
+    paused = {LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject}
+    for hold in holds:
+        gate = LIMIT + hold.subject
+        if hold.tenant_id is not None:
+            notices.append(_of_tenant(request, hold, label_of(hold.tenant_id, names)))
+        # A key inherits its tenant's pause, which only the tenant's button ends.
+        elif paused.isdisjoint(_overrides_of(gate) - {gate}):
+            notices.append(_of_limit(request, hold, health.backlog.blocked, names))
+    return sorted(notices, key=lambda notice: -notice.jobs)
+
+
+def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
+    model = "limit" if hold.tenant_id is None else "tenantconfig"
+    return may(request.user, f"django_pgjobs.view_{model}")
+
+
+def _tenant_of(hold: StoredHold) -> int | None:
+    tenant, _arguments = split_key(hold.subject.partition("/")[2])
+    return hold.tenant_id or tenant
+
+
+def _of_pauses(
+    request: HttpRequest, health: Symptoms, reported: Collection[tuple[Kind, str]]
+) -> Iterator[HoldNotice]:
+    may_resume = may(request.user, PAUSE_QUEUE)
+    for pause in health.pauses:
+        name = pause.job_name
+        if (Kind.PAUSED_JOB, name) not in reported:
+            blocked = [jobs for jobs in health.backlog.blocked if jobs.gate == PAUSE + name]
+            yield HoldNotice(
+                text=_("%(job)s is paused.") % {"job": name},
+                actor=pause.paused_by,
+                reason=pause.pause_reason,
+                age=pause.paused_for,
+                jobs=sum(jobs.jobs for jobs in blocked),
+                has_more=any(jobs.has_more for jobs in blocked),
+                label=_("Resume…"),
+                url=admin_url(request, "activejob", "resume-job", job=name) if may_resume else "",
+                ends_in=pause.resumes_in,
+            )
+    for queue in health.queues:
+        name = queue.queue_name
+        if queue.is_paused and (Kind.PAUSED_QUEUE, name) not in reported:
+            yield HoldNotice(
+                text=_("Queue %(queue)s is paused.") % {"queue": name},
+                actor=queue.paused_by,
+                reason=queue.pause_reason,
+                age=queue.paused_for,
+                jobs=queue.pending,
+                has_more=queue.pending >= COUNT_AT_MOST,
+                label=_("Resume…"),
+                url=admin_url(request, "queueconfig", "resume", queue=name) if may_resume else "",
+                ends_in=queue.resumes_in,
+            )
+
+
+def _of_limit(
+    request: HttpRequest, hold: StoredHold, every: Sequence[BlockedJobs], names: dict[int, str]
+) -> HoldNotice:
+    name, _slash, key = hold.subject.partition("/")
+    blocked = [jobs for jobs in every if LIMIT + hold.subject in _overrides_of(jobs.gate)]
+    if not key:
+        text = _("Limit %(name)s is paused for all jobs.")
+    elif hold.is_pause:
+        text = _("Limit %(name)s is paused for %(key)s.")
+    else:
+        text = _("Limit %(name)s is lowered for %(key)s.")
+    # A lowered limit may be a customer's plan, so it is changed instead of removed.
+    url = admin_url(
+        request, "limit", "resume" if hold.is_pause else "override", name=name, key=key
+    )
+    return HoldNotice(
+        text=text % {"name": name, "key": label_key(key, names)},
+        **_attribution(request, hold),
+        jobs=sum(jobs.jobs for jobs in blocked),
+        has_more=any(jobs.has_more for jobs in blocked),
+        label=_("Resume…") if hold.is_pause else _("Change…"),
+        url=url if may(request.user, CHANGE_LIMIT) else "",
+    )
+
+
+def _of_tenant(request: HttpRequest, hold: StoredHold, tenant: str) -> HoldNotice:
+    url = admin_url(request, "tenantconfig", "uncap", tenant=hold.subject)
+    return HoldNotice(
+        text=describe_cap(tenant, hold.concurrency),
+        **_attribution(request, hold),
+        jobs=hold.pending,
+        has_more=hold.pending >= _COUNTED_AT_MOST,
+        label=_("Resume…") if hold.is_pause else _("Remove cap…"),
+        url=url if may(request.user, CHANGE_TENANT) else "",
+    )
+
+
+def _attribution(request: HttpRequest, hold: StoredHold) -> dict[str, Any]:
+    """Return who has set a hold, why and when, which comes from the audit log."""
+    if not may(request.user, "django_pgjobs.view_auditentry"):
+        return {"actor": "", "reason": "", "age": None}
+    return {"actor": hold.actor, "reason": hold.reason, "age": hold.age}

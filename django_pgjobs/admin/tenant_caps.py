@@ -1,0 +1,119 @@
+"""The confirmations that cap a tenant's concurrency and remove its cap."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from django import forms
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ..administration.access.actors import may
+from ..administration.access.tenants import is_own
+from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, set_cap
+from ..exceptions import OperationError
+from ..observability.tenant_names import label_of, tenant_in
+from .common.base import LinkedAdmin, reason_field
+from .common.fields import IntegerField
+from .common.links import id_in, url_of_overview
+from .confirmations.base import Confirmation
+
+
+class Tenant(NamedTuple):
+    """The tenant of a confirmation, with its cap and the one that its link proposes."""
+
+    id: int
+    label: str
+    cap: int | None
+    proposed: int | None
+
+
+class CapForm(forms.Form):
+    """Asks for the cap and an optional reason."""
+
+    max_concurrent_jobs = IntegerField(
+        label=gettext_lazy("Max concurrent jobs"),
+        help_text=gettext_lazy("0 pauses these jobs."),
+        min_value=0,
+        max_value=2**31 - 1,
+    )
+    reason = reason_field(required=False)
+
+
+class _CapConfirmation(Confirmation[Tenant]):
+    """Changes the cap of the tenant in ``?tenant=``. Like its form, only on the page's shard."""
+
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        tenant_id = tenant_in(request.GET.get("tenant", ""))
+        if tenant_id is None or not is_own(request.user, tenant_id):
+            raise Http404("There is no such tenant.")
+        config = page.get_object(request, str(tenant_id))
+        if config is None and not may(request.user, ADD_TENANT):
+            raise PermissionDenied
+        tenant = Tenant(
+            tenant_id,
+            label_of(tenant_id),
+            None if config is None else config.max_concurrent_jobs,
+            id_in(request.GET.get("max_concurrent_jobs", "")),
+        )
+        return self.confirm(page, request, tenant)
+
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, subject: Tenant, form: forms.Form
+    ) -> HttpResponse | None:
+        most = form.cleaned_data.get("max_concurrent_jobs")
+        try:
+            set_cap(request.user, subject.id, most, form.cleaned_data["reason"])
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        page.message_user(request, describe_cap(subject.label, most), messages.SUCCESS)
+        return HttpResponseRedirect(url_of_overview(request))
+
+
+class _Cap(_CapConfirmation):
+    def make_form(self, subject: Tenant, data: QueryDict | None) -> forms.Form:
+        return CapForm(data, initial={"max_concurrent_jobs": subject.proposed})
+
+    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Tenant) -> dict[str, Any]:
+        effect = _(
+            "The cap applies to all of the tenant's jobs, in every queue. Running jobs continue, "
+            "and the others wait for their turn."
+        )
+        return {
+            "title": _("Cap tenant %(tenant)s?") % {"tenant": subject.label},
+            "paragraphs": [describe_cap(subject.label, subject.cap), effect],
+            "button": _("Cap tenant"),
+            "back": url_of_overview(request),
+        }
+
+
+class _Uncap(_CapConfirmation):
+    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: Tenant) -> dict[str, Any]:
+        is_paused = subject.cap == 0
+        title = _("Resume tenant %(tenant)s?") if is_paused else _("Remove the cap of %(tenant)s?")
+        effect = _("Without a cap, its jobs start as fast as the workers can take them.")
+        return {
+            "title": title % {"tenant": subject.label},
+            "paragraphs": [describe_cap(subject.label, subject.cap), effect],
+            "button": _("Resume") if is_paused else _("Remove cap"),
+            "back": url_of_overview(request),
+        }
+
+
+CAP: Final = _Cap(permission=CHANGE_TENANT)
+UNCAP: Final = _Uncap(permission=CHANGE_TENANT)
+
+
+def describe_cap(tenant: str, most: int | None) -> str:
+    """Say how many jobs a tenant may run at once."""
+    if most is None:
+        text = _("Tenant %(tenant)s has no cap.")
+    elif most == 0:
+        text = _("Tenant %(tenant)s is paused.")
+    else:
+        text = _("Tenant %(tenant)s is capped at a concurrency of %(most)d.")
+    return text % {"tenant": tenant, "most": most}

@@ -1,0 +1,116 @@
+"""Deliberate holds: a pause or cap of one tenant or key, and a pause with an end time.
+
+With ``HOLDS_FAIL_HEALTH=False``, the jobs that wait for one aren't late. They are left out before
+problems are derived, so a hold is never the cause or the key under which another fault is folded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from ...schema.gate_names import GROUP, JOB, PAUSE
+from ...states import JobStatus
+from ...store.monitoring.queues import QueueState
+from ...store.monitoring.stuck import BlockedJobs, Blocker
+from ...store.pauses import JobPauseState
+from .late_queues import Occupancy
+from .lateness import Backlog, is_dependency
+
+#: Maintenance ends a pause within seconds. One that outlasts its end by this long is a fault.
+_ENDS_WITHIN: Final = timedelta(minutes=1)
+
+
+def is_timed(pause: QueueState | JobPauseState) -> bool:
+    """Return whether a pause will end by itself."""
+    return pause.resumes_in is not None and pause.resumes_in > -_ENDS_WITHIN
+
+
+class DeliberateHolds:
+    """Removes the jobs that only wait for a deliberate hold from what a health check has read."""
+
+    def __init__(
+        self,
+        queues: Sequence[QueueState],
+        backlog: Backlog,
+        pauses: Sequence[JobPauseState],
+        occupancy: Mapping[str, Occupancy],
+    ) -> None:
+        self._queues = queues
+        self._backlog = backlog
+        self._capped = {name: why for name, why in occupancy.items() if _is_capped(why)}
+        paused = {queue.queue_name for queue in queues if queue.is_paused and is_timed(queue)}
+        self._held_queues = paused | self._capped.keys()
+        rules = backlog.limits.values()
+        self._capped_gates = {rule.gate for rule in rules if rule.is_key_capped}
+        self._held_gates = {
+            *self._capped_gates,
+            *(rule.gate for rule in rules if rule.is_key_paused),
+            *(PAUSE + pause.job_name for pause in pauses if is_timed(pause)),
+        }
+        self._add_gates_behind()
+
+    def queues(self) -> list[QueueState]:
+        """Return the queues, without the wait of the pending jobs that are on hold."""
+        return [replace(queue, oldest_pending_age=self._wait_of(queue)) for queue in self._queues]
+
+    def backlog(self) -> Backlog:
+        """Return the backlog, without the jobs and schedules that are on hold."""
+        blocked = self._backlog.blocked
+        skipped = self._backlog.skipped
+        return replace(
+            self._backlog,
+            blocked=[jobs for jobs in blocked if not self._are_held(jobs)],
+            skipped=[one for one in skipped if f"{JOB}{one.job_id}" not in self._held_gates],
+        )
+
+    def _add_gates_behind(self) -> None:
+        """Add the groups and dependencies that only wait for jobs on hold, at any depth."""
+        rest = {
+            gate: jobs
+            for gate, jobs in self._backlog.blockers.items()
+            if gate.startswith(GROUP) or is_dependency(gate)
+        }
+        while found := [gate for gate, jobs in rest.items() if all(map(self._is_held, jobs))]:
+            self._held_gates.update(found)
+            for gate in found:
+                del rest[gate]
+
+    def _is_held(self, job: Blocker) -> bool:
+        if job.status == JobStatus.PENDING:
+            return job.queue_name in self._held_queues
+        return job.held_by in self._held_gates
+
+    def _are_held(self, jobs: BlockedJobs) -> bool:
+        if jobs.gate in self._held_gates:
+            return True
+        # A capped tenant's groups fall behind, including the few whose first job is running.
+        why = self._capped.get(jobs.queue_name)
+        if why is None or not jobs.gate.startswith(GROUP):
+            return False
+        at_cap = {cap.tenant_id for cap in why.holder_caps if cap.running >= cap.cap}
+        return at_cap.issuperset(jobs.tenant_ids)
+
+    def _wait_of(self, queue: QueueState) -> timedelta | None:
+        if queue.queue_name in self._held_queues:
+            return None
+        if queue.workers and not queue.is_paused and self._may_have_capped_job(queue):
+            # Each job that a capped key lets through is late, and is pending for a moment.
+            return queue.oldest_ungated_age
+        return queue.oldest_pending_age
+
+    def _may_have_capped_job(self, queue: QueueState) -> bool:
+        pending = {0, *queue.tenants}
+        return any(
+            jobs.queue_name == queue.queue_name and not pending.isdisjoint(jobs.tenant_ids)
+            for jobs in self._backlog.blocked
+            if jobs.gate in self._capped_gates
+        )
+
+
+def _is_capped(occupancy: Occupancy) -> bool:
+    """Return whether only tenants at their caps are late. Tenant 0 stands for the whole site."""
+    cap = occupancy.cap
+    return cap is not None and cap.tenant_id != 0 and not cap.is_held

@@ -1,0 +1,60 @@
+"""The pauses and caps that operators have put on limits, keys and tenants."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import timedelta
+
+from ..execute import Executor, fetch_rows
+
+
+@dataclass(frozen=True, slots=True)
+class StoredHold:
+    """A pause or cap. ``actor``, ``reason`` and ``age`` are empty if it has no audit entry.
+
+    Attributes:
+        subject: a limit's ``name`` or ``name/key``, or else the tenant's id.
+        tenant_id: None unless this is the cap on all jobs of a tenant.
+        pending: that tenant's pending jobs, up to a bound.
+    """
+
+    subject: str
+    tenant_id: int | None
+    concurrency: int | None
+    per_period: int | None
+    pending: int
+    actor: str
+    reason: str
+    age: timedelta | None
+
+    @property
+    def is_pause(self) -> bool:
+        """Whether it lets no job start."""
+        return 0 in {self.concurrency, self.per_period}
+
+
+def list_holds(
+    connection: Executor,
+    *,
+    waiting: Collection[str],
+    late: Collection[str],
+    waiting_tenants: Collection[int],
+    late_tenants: Collection[int],
+    queues: Collection[str],
+    walked: int,
+    counted: int,
+    most: int,
+) -> list[StoredHold]:
+    """Return the pauses, and the caps that have late jobs."""
+    params = {
+        "waiting": sorted(waiting),
+        "late": sorted(late),
+        "waiting_tenants": sorted(waiting_tenants),
+        "late_tenants": sorted(late_tenants),
+        "queues": sorted(queues),
+        "walked": walked,
+        "counted": counted,
+        "most": most,
+    }
+    return fetch_rows(connection, "observe/list_holds", params, StoredHold)
