@@ -158,7 +158,8 @@ class Interrupt:
 
     def _prepare(self, frames: list[FrameType], position: int, trap: Trap) -> bool:
         """Set the trap if it is needed. Return whether to send the exception from here."""
-        if can_receive(frames[0], position) and not is_cleaning_up(frames[1:]):
+        # Without the GIL, the thread could get it in raise_here(), and keep the lock.
+        if _HAS_GIL and can_receive(frames[0], position) and not is_cleaning_up(frames[1:]):
             if ARRIVES_LATE:
                 trap.set(frames[:1])
             return True

@@ -169,6 +169,14 @@ def test_a_handler_that_only_formats_or_waits_in_acquire_gets_its_timeout(patien
         assert handler.interrupt(JobTimeout) == []
 
 
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs a trap")
+def test_without_the_gil_a_handler_raises_its_own_timeout(patient, monkeypatch):
+    monkeypatch.setattr(interrupts, "_HAS_GIL", False)
+    monkeypatch.setattr(interrupts, "_set_async_exception", lambda *args: None)
+
+    assert Handler(guarded("while True:\n    x = abs(x)")).interrupt(JobTimeout) == []
+
+
 TRACED = """
 import sys, threading, django
 django.setup()
