@@ -1,4 +1,4 @@
-"""Handlers that log, query, hold locks and start programs and tasks until they are interrupted.
+"""Handlers that render, log, query, lock and start programs and tasks until they are interrupted.
 
 A case's programs and tasks hold a shared lock on its file, which shows whether any still runs.
 Those that it shares must instead survive, which the next jobs check.
@@ -12,12 +12,17 @@ import logging
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from random import Random
 
 from asgiref.sync import sync_to_async
+from django.contrib.auth.models import Permission
 from django.db import connection, transaction
+from django.template import Context, Template
+from django.utils import timezone, translation
 
 import django_pgjobs
 from django_pgjobs import Snooze, job
@@ -29,6 +34,13 @@ TIMEOUT = 0.3
 LONG = 120
 #: The first key of the handlers' advisory locks.
 LOCK_CLASS = 4711
+
+#: It has no operator in a condition, where Django would swallow the timeout.
+REPORT = Template(
+    "{% load i18n %}{% for row in rows %}{% if row %}"
+    "{% translate 'Yes' %} {{ row|floatformat:2 }} {{ now|date }}"
+    "{% endif %}{% endfor %}"
+)
 
 lock = threading.Lock()
 #: What each running case has started for later jobs to use, by its file.
@@ -42,8 +54,35 @@ def query(sql):
 
 
 def log():
-    for row in range(40):
+    for row in range(5):
         logging.getLogger("shop").info("row %s", row)
+
+
+def render():
+    REPORT.render(Context({"rows": range(10), "now": timezone.now()}))
+
+
+def translate():
+    for _ in range(20):
+        with translation.override("de"), timezone.override("Europe/Berlin"):
+            assert translation.gettext("Yes") == "Ja"
+
+
+def read_models():
+    assert list(Permission.objects.select_related("content_type")[:5])
+
+
+def run_program():
+    subprocess.run(["true"], check=True)
+
+
+#: Their libraries have locks that all threads share.
+LIBRARY_CALLS = [render, translate, read_models, log, run_program]
+
+
+def repeat(action):
+    for _ in range(50):
+        action()
 
 
 def hold_lock():
@@ -92,6 +131,7 @@ class Work:
         self.random = Random(self.file.name)
         self.command = ["flock", "--shared", str(self.file), "sleep", str(LONG)]
         self.programs = []
+        self.is_timed_in_thread = bool(context._expires_at) and context.queue != "async"
         self.is_done = context.claims > 1
 
     def start_program(self):
@@ -110,7 +150,7 @@ class Work:
         """Yield each action, with the pause before it."""
         short = [
             log,
-            log,
+            *LIBRARY_CALLS,
             hold_lock,
             short_query,
             in_transaction,
@@ -120,7 +160,11 @@ class Work:
         ]
         long = [long_query, lambda: in_transaction(long_query), self.wait_for_program]
         self.file.with_suffix(".started").touch()
-        yield self.random.uniform(0, TIMEOUT), self.random.choice(short)
+        if self.is_timed_in_thread and self.random.random() < 0.5:
+            # Be busy in one library at the timeout. Otherwise that nearly always finds a wait.
+            yield TIMEOUT - 0.05, partial(repeat, self.random.choice(LIBRARY_CALLS))
+        else:
+            yield self.random.uniform(0, TIMEOUT), self.random.choice(short)
         rests_at = time.monotonic() + 2 * TIMEOUT
         while self.goes_on():
             action = self.random.choice(long if self.random.random() < 0.04 else short)
@@ -222,11 +266,19 @@ async def async_step(context, *, file, reaction):
         await context.astep("work", Work(context).arun)
 
 
+def use_libraries():
+    for action in LIBRARY_CALLS:
+        action()
+    connection.close()
+
+
 def next_job():
     """Use what an interrupted handler may have left locked or broken."""
     hold_lock()
     in_transaction()
-    subprocess.run(["true"], check=True)
+    # The thread that has left a reentrant lock held can still take it.
+    with ThreadPoolExecutor(1) as another_thread:
+        another_thread.submit(use_libraries).result()
     for program in take_all(shared_programs):
         program.communicate()
         assert program.returncode == 0, "a shared program was killed"

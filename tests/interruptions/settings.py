@@ -6,6 +6,10 @@ import os
 from datetime import timedelta
 
 import environ
+from sentry_sdk.integrations.django import DjangoIntegration
+from sentry_sdk.integrations.logging import LoggingIntegration
+from sentry_sdk.integrations.stdlib import StdlibIntegration
+from sentry_sdk.integrations.threading import ThreadingIntegration
 
 from tests.interruptions.cases import WAVE
 from tests.suite_settings import base_settings
@@ -21,6 +25,17 @@ INSTALLED_APPS = [
 ]
 #: jobs.py connects the receivers that suit each pool.
 OBSERVE_ALL_SIGNALS = False
+#: These wrap what the handlers use. The observer's transport sends nothing.
+SENTRY_OPTIONS = {
+    "integrations": [
+        DjangoIntegration(),
+        LoggingIntegration(event_level=None),
+        StdlibIntegration(),
+        ThreadingIntegration(),
+    ],
+    "traces_sample_rate": 1.0,
+}
+TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates"}]
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
 LOGGING = {
     "version": 1,

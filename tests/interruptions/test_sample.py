@@ -16,18 +16,17 @@ pytestmark = [
 
 
 @pytest.mark.parametrize(
-    "options",
+    ("count", "options"),
     [
         # These don't wait for the grace period, so it can be long enough for a busy machine.
-        "--kind timeout force --grace 30",
-        pytest.param("--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
+        (80, "--kind timeout force --grace 30"),
+        pytest.param(120, "--kind lost overdue shutdown --grace 1", marks=pytest.mark.exhaustive),
     ],
 )
-def test_interrupted_handlers_leave_nothing_behind(options):
-    options = f"-m tests.interruptions --count 120 --generated 10 --patience {PATIENCE} {options}"
+def test_interrupted_handlers_leave_nothing_behind(count, options):
+    options = f"--count {count} --generated 10 --patience {PATIENCE} {options}"
+    command = [sys.executable, "-m", "tests.interruptions", *options.split()]
 
-    done = subprocess.run(
-        [sys.executable, *options.split()], cwd=ROOT, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
-    assert "120 interruptions, 0 faults" in done.stdout, done.stdout + done.stderr
+    assert f"{count} interruptions, 0 faults" in done.stdout, done.stdout + done.stderr

@@ -15,6 +15,6 @@ class ReportsConfig(AppConfig):
 
     def ready(self):
         if observer.FOLDER in os.environ:
-            observer.start()
+            observer.start(**getattr(settings, "SENTRY_OPTIONS", {}))
             if getattr(settings, "OBSERVE_ALL_SIGNALS", True):
                 observer.connect()

@@ -17,7 +17,7 @@ FOLDER = "PGJOBS_TEST_REPORTS"
 SIGNALS = {getattr(signals, name): name for name in ("job_started", "job_finished", "job_failed")}
 
 
-def start():
+def start(**sentry_options):
     """Observe the log and the Sentry events of this process."""
     import sentry_sdk
 
@@ -31,6 +31,7 @@ def start():
         transport=Transport,
         default_integrations=False,
         release="tests",
+        **sentry_options,
     )
     logger = logging.getLogger("django_pgjobs.worker")
     logger.setLevel(logging.INFO)
