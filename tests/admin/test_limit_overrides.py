@@ -123,7 +123,8 @@ def test_neither_viewers_nor_a_tenants_staff_may_override(sync, client_of, setti
         change_limit("crm", tenant=7, per_period=9, user=client.user)
 
 
-def test_a_pause_is_explained_apart_from_other_tenants_backlog(tables, sync, manager):
+def test_a_pause_is_explained_apart_from_other_tenants_backlog(tables, sync, manager, settings):
+    settings.PGJOBS = {**settings.PGJOBS, "HOLDS_FAIL_HEALTH": True}
     change_limit("crm", tenant=7, concurrency=0)
     paused, _first, waiting = (sync.using(tenant=tenant).enqueue() for tenant in (7, 8, 8))
     run_jobs()

@@ -20,17 +20,21 @@ from ...administration.operations import (
     PAUSE_QUEUE,
     REDRIVE_JOB,
 )
+from ...administration.operations.limits import CHANGE_LIMIT
 from ...administration.operations.moves import MOVE_JOB
 from ...administration.operations.rescheduling import RESCHEDULE_JOB
 from ...administration.operations.steps import MESSAGE_JOB
+from ...administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT
 from ...administration.operations.workers import MANAGE_WORKER
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.status.causes import MORE
 from ...observability.status.health import DEAD_WITHIN
 from ...observability.status.problems import Problem, Subject
+from ...observability.status.remedies import Action, Remedy
 from ...schema.gate_names import BREAKER, split_gate
 from ...states import EVENT_JOBS, EXPIRED, JobStatus
 from ..common.links import admin_url, is_on_site
+from ..common.shards import with_shard
 from ..job_names.actions import PAUSE_JOB
 
 #: Jobs count as still dying for this long after the latest death.
@@ -73,6 +77,24 @@ _PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.AWAITED_MESSAGE: (gettext_lazy("View job"), "activejob", "change"),
 }
 
+#: The confirmation that applies each remedy: its label, permissions, model and page name.
+_BUTTONS: Final[Mapping[Action, tuple[Any, tuple[str, ...], str, str]]] = {
+    Action.CANCEL_JOB: (gettext_lazy("Cancel job…"), (CANCEL_JOB,), "activejob", "act-cancel"),
+    Action.CAP_TENANT: (
+        gettext_lazy("Cap this tenant…"),
+        (ADD_TENANT, CHANGE_TENANT),
+        "tenantconfig",
+        "cap",
+    ),
+    Action.CHANGE_CAP: (gettext_lazy("Change cap…"), (CHANGE_TENANT,), "tenantconfig", "cap"),
+    Action.FORCE_STOP: (gettext_lazy("Force stop…"), (CANCEL_JOB,), "activejob", "act-force-stop"),
+    Action.MOVE_JOBS: (gettext_lazy("Move jobs…"), (MOVE_JOB,), "activejob", "move"),
+    Action.REDRIVE_JOB: (gettext_lazy("Redrive…"), (REDRIVE_JOB,), "completedjob", "act-redrive"),
+    Action.RESUME_JOBS: (gettext_lazy("Resume…"), (PAUSE_QUEUE,), "activejob", "resume-job"),
+    Action.RESUME_LIMIT: (gettext_lazy("Resume…"), (CHANGE_LIMIT,), "limit", "resume"),
+    Action.RETRY_JOBS: (gettext_lazy("Retry now…"), (RESCHEDULE_JOB,), "activejob", "reschedule"),
+}
+
 
 @dataclass(frozen=True, slots=True)
 class Fix:
@@ -84,8 +106,11 @@ class Fix:
         action: An admin action of the list at ``url`` to run immediately. Empty for a link.
         key: The primary key of the row to run ``action`` on.
         about: The URL of the page that shows the problem's subject.
-        pause: The URL of a second button, which pauses the problem's jobs.
+        pause: The URL of a further button, which pauses the problem's jobs.
         retry: The URL of a button that retries the jobs that have the error but aren't dead yet.
+        about_label: The text of a button that opens ``about``.
+        is_alternative: Whether the first remedy has no button, and this one applies another.
+        others: The buttons of further remedies.
     """
 
     label: str
@@ -95,6 +120,30 @@ class Fix:
     about: str = ""
     pause: str = ""
     retry: str = ""
+    about_label: str = ""
+    is_alternative: bool = False
+    others: tuple[Fix, ...] = ()
+
+    @property
+    def alternatives(self) -> list[Fix]:
+        """The buttons that are folded away with the other remedies."""
+        buttons = [self, *self.others] if self.is_alternative else list(self.others)
+        if self.retry:
+            buttons.append(Fix(_("Retry now…"), self.retry))
+        if self.pause:
+            buttons.append(Fix(_("Pause jobs") + "…", self.pause))
+        return buttons
+
+    def on_shard(self, alias: str) -> Fix:
+        """Return the same buttons for the pages of a shard."""
+        return replace(
+            self,
+            url=with_shard(self.url, alias),
+            about=self.about and with_shard(self.about, alias),
+            pause=self.pause and with_shard(self.pause, alias),
+            retry=self.retry and with_shard(self.retry, alias),
+            others=tuple(other.on_shard(alias) for other in self.others),
+        )
 
 
 def is_visible(problem: Problem, request: HttpRequest) -> bool:
@@ -112,12 +161,26 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     if problem.subject == Subject.AWAITED_MESSAGE and may(request.user, MESSAGE_JOB):
         url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
         return Fix(_("Send message…"), url, about=link.url)
-    name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
-    action = _redrive(problem, request) or _action(problem.subject, name, request)
-    fix = replace(action or link, about=link.url)
-    is_failing = problem.job_name and any(one.key == problem.key for one in problem.consequences)
-    retry = is_failing and _action(Subject.FAILING_JOBS, problem.job_name, request)
-    return replace(fix, retry=retry.url) if retry else fix
+    buttons = [_button_of(remedy, request) for remedy in problem.remedies]
+    main = _redrive(problem, request) or _action(problem.subject, problem.name, request)
+    if main is None and buttons:
+        main = buttons.pop(0)
+    first, *others = [button for button in (main, *buttons) if button] or [link]
+    return replace(
+        first,
+        about=link.url,
+        about_label=link.label,
+        is_alternative=main is None and first is not link,
+        others=tuple(others),
+        retry=_url_to_retry(problem, request),
+    )
+
+
+def _url_to_retry(problem: Problem, request: HttpRequest) -> str:
+    is_failing = any(one.key == problem.key for one in problem.consequences)
+    if not (problem.job_name and is_failing and may(request.user, RESCHEDULE_JOB)):
+        return ""
+    return admin_url(request, "activejob", "reschedule", status="failed", job=problem.job_name)
 
 
 def name_to_pause(problem: Problem, request: HttpRequest) -> str:
@@ -165,24 +228,19 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER) and is_on_site(request, "breaker"):
             return Fix(_("Probe now"), admin_url(request, "breaker"), "probe_breakers", name)
-    return _action_on_jobs(subject, name, request)
-
-
-def _action_on_jobs(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
-    user = request.user
-    match subject:
-        case Subject.RUNNING_JOB if may(user, CANCEL_JOB):
-            return Fix(_("Force stop…"), admin_url(request, "activejob", "act-force-stop", name))
-        case Subject.FAILING_JOBS if may(user, RESCHEDULE_JOB):
-            url = admin_url(request, "activejob", "reschedule", status="failed", job=name)
-            return Fix(_("Retry now…"), url)
-        case Subject.PAUSED_JOB if may(user, PAUSE_QUEUE):
-            return Fix(_("Resume…"), admin_url(request, "activejob", "resume-job", job=name))
-        case Subject.UNSERVED_QUEUE if may(user, MOVE_JOB):
-            return Fix(_("Move jobs…"), admin_url(request, "activejob", "move", queue=name))
-        case Subject.JOB if may(user, MOVE_JOB):
-            return Fix(_("Move jobs…"), admin_url(request, "activejob", "move", job=name))
     return None
+
+
+def _button_of(remedy: Remedy, request: HttpRequest) -> Fix | None:
+    """Return the button that applies a remedy, if it has one that the user may press."""
+    if remedy.action is None:
+        return None
+    label, permissions, model, page = _BUTTONS[remedy.action]
+    if not all(may(request.user, permission) for permission in permissions):
+        return None
+    query = dict(remedy.arguments)
+    row = [query.pop("id")] if "id" in query else []
+    return Fix(str(label), admin_url(request, model, page, *row, **query))
 
 
 def _link(problem: Problem, request: HttpRequest) -> Fix | None:

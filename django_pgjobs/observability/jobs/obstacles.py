@@ -216,7 +216,9 @@ def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
         yield f"{text % values} {last.error_message} {then}"
     elif last is not None and was_refused(last.fingerprint):
-        yield from filter(None, [advice_on_refusal(last.error_class)])
+        advice = advice_on_refusal(last.error_class)
+        if advice is not None:
+            yield str(advice)
 
 
 def find_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

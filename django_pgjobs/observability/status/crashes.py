@@ -21,6 +21,7 @@ from ...store.monitoring.workers import CrashedWorker, UnresponsiveWorker, list_
 from ..database.findings import grouped
 from ..errors import is_muted
 from .problems import COUNT_AT_MOST, Kind, Problem, describe
+from .remedies import remedy
 from .site_problems import first_of
 
 #: How long a crash counts.
@@ -86,7 +87,7 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
         _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},
         _("Workers lost in the last hour: %(count)s.") % {"count": grouped(len(workers))},
         _("The usual cause is that the jobs together need more memory than the worker may use."),
-        _("Lower the worker's concurrency."),
+        remedy(_("Lower the worker's concurrency.")),
         kind=Kind.CRASHING_WORKERS,
         tenants=[tenant for worker in workers for tenant in worker.tenants],
         age=max(worker.age for worker in workers),

@@ -13,7 +13,8 @@ from ...store.execute import Executor
 from ...store.monitoring.server import ClockStall, ServerMode, read_server_mode
 from ..database.findings import Check, Finding
 from ..durations import local_time
-from .problems import Kind, Problem, Subject, key_of
+from .problems import Kind, Problem, Subject, describe, key_of
+from .remedies import remedy
 
 #: What health finds when no process can write.
 _SYMPTOMS: Final = frozenset(
@@ -58,7 +59,7 @@ def blame_server(mode: ServerMode, problems: list[Problem]) -> list[Problem]:
     if cause is None:
         return problems
     return [cause] + [
-        replace(one, cause=cause.key, detail="") if one.kind in _SYMPTOMS else one
+        replace(one, cause=cause.key).with_detail() if one.kind in _SYMPTOMS else one
         for one in problems
     ]
 
@@ -68,14 +69,14 @@ def _write_problem(mode: ServerMode) -> Problem | None:
         return None
     if mode == "standby":
         text = _("The database is a read-only standby, so no job can start or finish on it.")
-        fix = _("Promote it, or point DATABASES to the primary.")
+        fix = _("Promote it, or point `DATABASES` to the primary.")
     else:
         text = _("The database is read-only, so no job can start or finish.")
         fix = _(
-            "Find out why default_transaction_read_only is on, and turn it off. Hosting providers "
-            "turn it on when the disk is nearly full."
+            "Find out why `default_transaction_read_only` is on, and turn it off. Hosting "
+            "providers turn it on when the disk is nearly full."
         )
-    return Problem(text, fix, is_error=True, kind=Kind(mode))
+    return describe(text, remedy(fix), is_error=True, kind=Kind(mode))
 
 
 def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
@@ -86,9 +87,11 @@ def problems_of_clock(stalls: Sequence[ClockStall]) -> Iterator[Problem]:
     jobs = [f"{one.name} (#{one.job_id})" for one in stalls if one.job_id is not None]
     text = _("The database server's clock was set back, which stalls work until %(time)s.")
     until = date_format(local_time(max(one.until for one in stalls)), "j M H:i")
-    yield Problem(
+    yield describe(
         text % {"time": until},
-        _("Correct the clock if it is wrong. Otherwise wait, or use Run now for urgent work."),
+        remedy(
+            _("Correct the clock if it is wrong. Otherwise wait, or use Run now for urgent work.")
+        ),
         is_error=True,
         kind=Kind.CLOCK,
     )

@@ -27,6 +27,7 @@ from ..jobs.redrives import warn_of_work
 from .late_queues import Occupancy, explain_wait
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .remedies import Action, Remedy, remedy
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
@@ -57,7 +58,7 @@ def problems_of_queues(
         # One problem covers all queues, because the fix is the same.
         yield describe(
             _("Jobs are pending, but no workers are running."),
-            _("Start one with manage.py pgjobs_worker."),
+            remedy(_("Start one with `manage.py pgjobs_worker`.")),
             kind=Kind.NO_WORKERS,
             is_error=True,
             tenants=[tenant for queue, _age in unpaused for tenant in queue.tenants],
@@ -80,11 +81,17 @@ def problems_of_queues(
 
 
 def _of_queue(
-    queue: QueueState, age: timedelta, *sentences: str, kind: Kind, subject: Subject
+    queue: QueueState,
+    age: timedelta,
+    text: str,
+    *sentences: str | Remedy,
+    kind: Kind,
+    subject: Subject,
 ) -> Problem:
     """Return an error about a queue whose oldest job has waited for ``age``."""
     name, tenants = queue.queue_name, queue.tenants
     return describe(
+        text,
         *sentences,
         kind=kind,
         key=key_of("queue", name),
@@ -112,7 +119,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         paused % {"actor": shown(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
-        _("Resume the queue when it is safe to run its jobs."),
+        remedy(_("Resume the queue when it is safe to run its jobs.")),
         kind=Kind.PAUSED_QUEUE,
         subject=Subject.PAUSED_QUEUE,
     )
@@ -124,14 +131,18 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
         "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
         queue.pending,
     )
+    name = queue.queue_name
+    serve = remedy(_advice_to_serve(), queue=name)
+    move = remedy(
+        _("If the name is a mistake: `manage.py pgjobs_move --queue %(queue)s --to-queue NAME`."),
+        queue=name,
+    ).applied_by(Action.MOVE_JOBS, queue=name)
     return _of_queue(
         queue,
         age,
-        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        text % {"queue": name, "jobs": counted(queue.pending)},
         _("Did you mean %(name)s?") % {"name": repr(close)} if close else "",
-        _advice_to_serve() % {"queue": queue.queue_name},
-        _("If the name is a mistake: manage.py pgjobs_move --queue %(queue)s --to-queue NAME")
-        % {"queue": queue.queue_name},
+        *((move, serve) if close else (serve, move)),
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.UNSERVED_QUEUE,
     )
@@ -140,12 +151,12 @@ def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Pro
 def _advice_to_serve() -> str:
     if get_settings().serve_celery_queues or not any(one.is_foreign for one in registry):
         return _(
-            "Start a worker with --queues %(queue)s, or without --queues to serve all queues."
+            "Start a worker with `--queues %(queue)s`, or without `--queues` to serve all queues."
         )
     return _(
-        "Start pgjobs_worker with --queues %(queue)s or, for Celery tasks, celery worker -Q "
-        "%(queue)s. Without --queues, pgjobs_worker skips Celery's queues, because "
-        "SERVE_CELERY_QUEUES is False."
+        "Start `pgjobs_worker` with `--queues %(queue)s` or, for Celery tasks, `celery worker -Q "
+        "%(queue)s`. Without `--queues`, `pgjobs_worker` skips Celery's queues, because "
+        "`SERVE_CELERY_QUEUES` is False."
     )
 
 
@@ -159,7 +170,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        _("Stop draining one of them, or start another worker."),
+        remedy(_("Stop draining one of them, or start another worker.")),
         kind=Kind.UNSERVED_QUEUE,
         subject=Subject.DRAINS,
     )
@@ -169,7 +180,7 @@ def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
     """Report late jobs to a user who is limited to some tenants, without naming workers."""
     return describe(
         _waiting(wait.queue_name, wait.age, target),
-        _("Open a job to see what it is waiting for."),
+        remedy(_("Open a job to see what it is waiting for.")),
         kind=Kind.LATE_QUEUE,
         key=key_of("queue", wait.queue_name),
         subject=Subject.PENDING_JOBS,
@@ -207,16 +218,15 @@ def in_release(release: str) -> str:
     return release and _("Release: %(release)s.") % {"release": release}
 
 
-def renamed_job_advice(name: str) -> str:
+def renamed_job_advice(name: str) -> Remedy:
     """Say what to do about waiting jobs with a name that no job has."""
     text = _(
-        'If the job was renamed, declare it with former_names=["%(name)s"], or move the waiting '
-        "jobs: manage.py pgjobs_move --job %(name)s --to-job NAME"
+        'If the job was renamed, declare it with `former_names=["%(name)s"]`, or move the '
+        "waiting jobs: `manage.py pgjobs_move --job %(name)s --to-job NAME`"
     )
-    advice = text % {"name": name}
     if any(one.is_foreign for one in registry):
-        advice += " " + _("For a Celery task, declare it under its old name instead.")
-    return advice
+        text += ". " + _("For a Celery task, declare it under its old name instead.")
+    return remedy(text, name=name).applied_by(Action.MOVE_JOBS, job=name)
 
 
 def key_of_cause(jobs: DeadJobs) -> str:
@@ -234,15 +244,15 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
     error = error_name(jobs.error_class, jobs.fingerprint)
     key = key_of("error", jobs.job_name, jobs.fingerprint or "")
     advice = _advice_on_dead_jobs(jobs)
-    retry = _("To retry the rest: manage.py pgjobs_reschedule --job %(name)s --status retrying")
+    retry = _("To retry the rest: `manage.py pgjobs_reschedule --job %(name)s --status retrying`")
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
         in_release(latest.release) if latest else "",
-        *advice,
-        retry % {"name": jobs.job_name} if latest and latest.jobs else "",
+        advice,
+        remedy(retry, name=jobs.job_name) if latest and latest.jobs else "",
         kind=Kind.DEAD_JOBS,
         key=key_of_cause(jobs) if jobs.is_further_cause else key,
         message=latest.message if latest else "",
@@ -255,7 +265,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         size=jobs.jobs,
         last_age=jobs.last_age,
         job_name=jobs.job_name,
-        advice=advice[0] if jobs.is_redrivable else "",
+        advice=str(advice) if jobs.is_redrivable else "",
         error_classes=_error_classes_of(jobs),
     )
 
@@ -272,26 +282,29 @@ def _error_classes_of(jobs: DeadJobs) -> str:
 def unchecked_dead_jobs_problem() -> Problem:
     """Warn that customers' dead webhooks are so many that they may hide other dead jobs."""
     text = _("At least %(jobs)s jobs have died in the last day, too many to check them all.")
+    advice = _(
+        "Most are webhooks to customers. Redrive or purge those, so that they hide no others."
+    )
     return describe(
         text % {"jobs": grouped(DEAD_EXAMINED)},
-        _("Most are webhooks to customers. Redrive or purge those, so that they hide no others."),
+        remedy(advice),
         kind=Kind.DEAD_JOBS,
         key=key_of(Kind.DEAD_JOBS, "unchecked"),
         subject=Subject.DEAD_JOBS,
     )
 
 
-def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
+def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
     if not jobs.is_redrivable:
         text = _(
             "A redrive would run nothing: the arguments were erased, or a duplicate has "
             "completed. To dismiss this problem, purge the dead jobs."
         )
-        return [text]
+        return remedy(text)
     text = ngettext(
         "Fix the cause, then redrive the job.", "Fix the cause, then redrive the jobs.", jobs.jobs
     )
-    return [text, warn_of_work(jobs.error_class)]
+    return remedy(f"{text} {warn_of_work(jobs.error_class)}".rstrip())
 
 
 def problems_of_refused_jobs(refused: Sequence[RefusedJobs]) -> Iterator[Problem]:
@@ -315,7 +328,12 @@ def _unapplied_migration(waiting: Sequence[RefusedJobs]) -> Problem:
         text % {"jobs": counted(total, has_more=waiting[0].has_more)},
         # The handler's own error follows, which may quote the job's arguments.
         _first_line(waiting[0].reason),
-        _("Run manage.py migrate if you haven't yet. The jobs then continue within ten minutes."),
+        remedy(
+            _(
+                "Run `manage.py migrate` if you haven't yet. The jobs then continue within "
+                "ten minutes."
+            )
+        ),
         kind=Kind.UNAPPLIED_MIGRATION,
         is_error=True,
         age=max(jobs.age for jobs in waiting),
@@ -341,22 +359,34 @@ def _unmigrated_jobs(jobs: RefusedJobs) -> Problem:
     )
 
 
-def advice_on_refusal(error_class: str | None) -> str:
+def advice_on_refusal(error_class: str | None) -> Remedy | None:
     """Say how to fix jobs that workers requeue, unless deploying their code is the fix."""
-    return {
+    text = {
         exceptions.InvalidPayload.__name__: _(
-            "If the job's arguments have changed, raise its payload_version and convert "
-            "the stored arguments with upcast. If the workers run older code, restart them. The "
-            "jobs then continue within ten minutes."
+            "If the job's arguments have changed, raise its `payload_version` and convert "
+            "the stored arguments with `upcast`. If the workers run older code, restart them. "
+            "The jobs then continue within ten minutes."
         ),
         exceptions.EncryptionKeyMissing.__name__: _(
             "If the key id names a version of django-pgjobs, upgrade the workers to it. Otherwise "
-            "add the missing key to ENCRYPTION_KEYS."
+            "add the missing key to `ENCRYPTION_KEYS`."
         ),
         exceptions.StorageUnavailable.__name__: _(
             "Fix the storage for large arguments. The jobs will then continue automatically."
         ),
-    }.get(error_name(error_class), "")
+    }.get(error_name(error_class))
+    return None if text is None else remedy(text)
+
+
+def _advice_on_missing_code(jobs: RefusedJobs) -> Iterator[Remedy]:
+    yield remedy(
+        _("Deploy the code that defines this job to the workers, or cancel unneeded jobs.")
+    )
+    if is_unknown_job(jobs.error_class):
+        yield renamed_job_advice(jobs.job_name)
+    else:
+        move = remedy(_("Or move the jobs to a queue whose workers can run them."))
+        yield move.applied_by(Action.MOVE_JOBS, job=jobs.job_name)
 
 
 def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
@@ -370,9 +400,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # A worker's message about an unknown name goes on to list every name that it knows.
         _first_line(jobs.reason),
-        advice
-        or _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
-        renamed_job_advice(jobs.job_name) if is_unknown_job(jobs.error_class) else "",
+        *([advice] if advice else _advice_on_missing_code(jobs)),
         kind=Kind.UNKNOWN_JOB,
         key=key_of("job", jobs.job_name),
         subject=Subject.REFUSED_JOBS if advice else Subject.JOB,

@@ -18,6 +18,7 @@ from ...store.monitoring.stuck import LongRun
 from ..tenant_names import label_of, names_of
 from .lateness import ROWS_AT_MOST
 from .problems import COUNT_AT_MOST
+from .remedies import Action, Remedy, remedy
 
 #: One check examines this many late queues. The others get general advice.
 _QUEUES_AT_MOST: Final = 10
@@ -91,34 +92,33 @@ def _find_late(connection: Executor, queue: QueueState, tenants: set[int]) -> Qu
     return next((wait for wait in waits if wait.age > queue.target), None)
 
 
-def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str]:
+def explain_wait(queue: QueueState, occupancy: Occupancy) -> Iterator[str | Remedy]:
     """Yield the sentences that say why a queue is late, and what to do."""
     if occupancy.cap:
         yield from _explain_cap(occupancy.cap)
     elif queue.is_busy:
         yield from _explain_holders(queue, occupancy.holders, occupancy.holder_caps)
-        yield _explain_slots(queue)
-        yield _("If this wait is expected, raise the queue's target.")
+        yield from _explain_slots(queue)
+        yield remedy(_("If this wait is expected, raise the queue's target."))
     else:
-        yield _(
-            "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
-        )
+        yield _("Workers have free slots.")
+        yield remedy(_("Check for a tenant at its concurrency cap or a hung worker."))
 
 
-def _explain_slots(queue: QueueState) -> str:
+def _explain_slots(queue: QueueState) -> Iterator[str | Remedy]:
+    yield _("Worker slots are busy (%(slots)s in total).") % {"slots": queue.slots}
     if queue.shrunk_for is None:
-        text = _("Worker slots are busy (%(slots)s in total). Start more workers.")
-        return text % {"slots": queue.slots}
-    # Another worker in the same memory would only bring the OOM killer.
+        yield remedy(_("Start more workers."))
+        return
     text = _(
-        "Worker slots are busy (%(slots)s in total). A worker has fewer slots than usual, because "
-        "it has only %(megabytes)d MB of memory. Give it more memory, or set its concurrency if "
-        "its jobs need little."
+        "A worker has fewer slots than usual, because it has only %(megabytes)d MB of memory."
     )
-    return text % {"slots": queue.slots, "megabytes": queue.shrunk_for // 2**20}
+    yield text % {"megabytes": queue.shrunk_for // 2**20}
+    # Another worker in the same memory would only bring the OOM killer.
+    yield remedy(_("Give it more memory, or set its concurrency if its jobs need little."))
 
 
-def _explain_cap(cap: TenantCap) -> Iterator[str]:
+def _explain_cap(cap: TenantCap) -> Iterator[str | Remedy]:
     values = {"tenant": _label(cap.tenant_id), "most": cap.cap}
     if cap.is_held:
         yield _("Tenant %(tenant)s is on hold for a move between shards.") % values
@@ -128,19 +128,23 @@ def _explain_cap(cap: TenantCap) -> Iterator[str]:
             "Tenant %(tenant)s is above its concurrency cap of %(most)d, which takes effect as "
             "its running jobs finish."
         )
-        yield text % values
+        yield remedy(text, **values)
         return
     text = _(
         "Tenant %(tenant)s is at its concurrency cap of %(most)d. Only tenants at their caps are "
-        "late. To run more of their jobs at once, raise the cap in the admin, under Tenants."
+        "late."
     )
     yield text % values
-    yield _("If this wait is expected, raise the queue's target.")
+    change = remedy(
+        _("To run more of their jobs at once, raise the cap in the admin, under Tenants.")
+    )
+    yield change.applied_by(Action.CHANGE_CAP, tenant=cap.tenant_id, max_concurrent_jobs=cap.cap)
+    yield remedy(_("If this wait is expected, raise the queue's target."))
 
 
 def _explain_holders(
     queue: QueueState, holders: Sequence[SlotHolder], caps: Sequence[TenantCap]
-) -> Iterator[str]:
+) -> Iterator[str | Remedy]:
     """Name the tenant, or else the job, that has most of the running jobs."""
     by_tenant: Counter[int] = Counter()
     by_name: Counter[str] = Counter()
@@ -158,7 +162,7 @@ def _explain_holders(
 
 def explain_long_runs(
     queue: QueueState, runs: Sequence[LongRun], caps: Sequence[TenantCap]
-) -> Iterator[str]:
+) -> Iterator[str | Remedy]:
     """Name the tenant whose long jobs fill most of a queue's slots while jobs are waiting."""
     own = [run for run in runs if run.queue_name == queue.queue_name]
     tenant, jobs = Counter(run.tenant_id for run in own).most_common(1)[0]
@@ -175,7 +179,7 @@ def _explain_tenant(
     *,
     jobs: int,
     total: int,
-) -> Iterator[str]:
+) -> Iterator[str | Remedy]:
     text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
     yield text % {"tenant": _label(tenant), "jobs": jobs, "total": total, "name": job_name}
     half = max(1, queue.slots // 2)
@@ -183,13 +187,22 @@ def _explain_tenant(
     if cap and cap.running > cap.cap and cap.cap < queue.slots:
         yield from _explain_cap(cap)
     elif jobs > half:
-        remedy = _(
-            "To keep slots free for others, declare that job with "
-            "limits=Limit(NAME, concurrency=%(most)d, per_tenant=True), and add NAME to "
-            'PGJOBS["SLOW_LIMITS"]. Or set “Max concurrent jobs” to %(most)d in the admin, '
-            "under Tenants: that applies at once, but to all of the tenant's jobs."
-        )
-        yield remedy % {"most": half}
+        yield from _advice_on_noisy_tenant(tenant, half)
+
+
+def _advice_on_noisy_tenant(tenant: int, most: int) -> Iterator[Remedy]:
+    text = _(
+        "To keep slots free for others, cap this tenant: set “Max concurrent jobs” to %(most)d in "
+        "the admin."
+    )
+    cap = remedy(text, most=most)
+    yield cap.applied_by(Action.CAP_TENANT, tenant=tenant, max_concurrent_jobs=most)
+    text = _(
+        "To limit only that job, and for every tenant, declare it with "
+        "`limits=Limit(NAME, concurrency=%(most)d, per_tenant=True)`, and add NAME to "
+        '`PGJOBS["SLOW_LIMITS"]`.'
+    )
+    yield remedy(text, most=most)
 
 
 def _label(tenant: int) -> str:

@@ -17,6 +17,7 @@ from ...store.monitoring import undone
 from ...store.monitoring.queues import TARGET, QueueState
 from .lateness import RECENT, declared_name
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+from .remedies import Action, Remedy, remedy
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,26 +96,27 @@ def _key_of_origin(
     return key_of(Kind.CANCELLED_DEPENDENTS, job.job_name)
 
 
-def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str]:
+def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str | Remedy]:
     yield _("The queue has no workers.")
     if close := nearest(queue, served):
         yield _("Did you mean %(name)s?") % {"name": repr(close)}
     # The default pace of a redrive waits for the first jobs to complete, which they can't here.
     text = _(
-        "Start a worker with --queues %(queue)s. Or redrive the jobs with the pace “All at once”, "
-        "and move them: manage.py pgjobs_move --queue %(queue)s --to-queue NAME."
+        "Start a worker with `--queues %(queue)s`. Or redrive the jobs with the pace “All at "
+        "once”, and move them: `manage.py pgjobs_move --queue %(queue)s --to-queue NAME`."
     )
-    yield text % {"queue": queue}
+    yield remedy(text, queue=queue)
 
 
-def _advice_on_dismissal() -> str:
-    return _(
+def _advice_on_dismissal() -> Remedy:
+    text = _(
         "If they are not needed, purge them. If this is normal, add the job's name to "
-        'PGJOBS["EXPECTED_CANCELLATIONS"].'
+        '`PGJOBS["EXPECTED_CANCELLATIONS"]`.'
     )
+    return remedy(text)
 
 
-def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
+def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str | Remedy) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job in queue '%(queue)s' expired while waiting to run.",
         "%(jobs)s %(name)s jobs in queue '%(queue)s' expired while waiting to run.",
@@ -124,7 +126,7 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "queue": jobs.queue_name},
         *advice,
-        _("Redrive the jobs to run them without an expiry."),
+        remedy(_("Redrive the jobs to run them without an expiry.")),
         _advice_on_dismissal(),
         kind=Kind.EXPIRED_JOBS,
         key=key_of(Kind.EXPIRED_JOBS, jobs.queue_name),
@@ -139,6 +141,17 @@ def expired_jobs_problem(jobs: undone.ExpiredJobs, *advice: str) -> Problem:
     )
 
 
+def _advice_on_dependents(origin: undone.FailedParent | None) -> Remedy:
+    if origin is None:
+        return remedy(_("To run the jobs without their parent, enqueue them again."))
+    text = _(
+        "Job #%(id)d (%(name)s) did not succeed. To run it and the jobs that depend on it: "
+        "`manage.py pgjobs_redrive %(id)d`."
+    )
+    redrive = remedy(text, id=origin.job_id, name=origin.job_name)
+    return redrive.applied_by(Action.REDRIVE_JOB, id=origin.job_id)
+
+
 def _dependents_problem(
     key: str, groups: Sequence[undone.CancelledDependents], origin: undone.FailedParent | None
 ) -> Problem:
@@ -149,16 +162,10 @@ def _dependents_problem(
         count,
     )
     jobs = counted(count, has_more=first.has_more)
-    redrive = _(
-        "Job #%(id)d (%(name)s) did not succeed. To run it and the jobs that depend on it: "
-        "manage.py pgjobs_redrive %(id)d."
-    )
     is_root = key.startswith(Kind.CANCELLED_DEPENDENTS)
     return describe(
         text % {"jobs": jobs, "name": first.job_name, "id": first.job_id},
-        redrive % {"id": origin.job_id, "name": origin.job_name}
-        if origin
-        else _("To run the jobs without their parent, enqueue them again."),
+        _advice_on_dependents(origin),
         _advice_on_dismissal(),
         kind=Kind.CANCELLED_DEPENDENTS,
         key=key if is_root else key_of("cancelled", first.job_name, key),

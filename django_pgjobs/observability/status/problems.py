@@ -19,6 +19,7 @@ from django.utils.translation import ngettext
 from ..database.findings import grouped
 from ..durations import duration, local_time
 from ..tenant_names import label_of, names_of
+from .remedies import Remedy
 
 #: Job counts stop at this number.
 COUNT_AT_MOST: Final = 10_000
@@ -104,7 +105,7 @@ class Problem:
 
     Attributes:
         text: what is wrong, in one sentence.
-        detail: who is affected, since when, why, and what to do.
+        detail: who is affected, since when, why, and then what to do: ``facts`` and ``remedies``.
         name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
         is_error: True if jobs are dead or late; otherwise the problem is a warning.
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
@@ -125,6 +126,7 @@ class Problem:
         advice: the sentence of ``detail`` that says to redrive them.
         error_classes: what tells them from others with their fingerprint, as in a filter.
         is_urgent: whether its alert is sent at once, without waiting to see if it lasts.
+        remedies: the end of ``detail``. The first is the one to try; the others are alternatives.
     """
 
     text: str
@@ -151,6 +153,7 @@ class Problem:
     tenant_id: int = 0
     error_classes: str = ""
     is_urgent: bool = False
+    remedies: tuple[Remedy, ...] = ()
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)
@@ -166,6 +169,18 @@ class Problem:
         parts.append(self.detail)
         return " ".join(filter(None, parts))
 
+    @property
+    def facts(self) -> str:
+        """The start of ``detail``: who is affected, since when, and why."""
+        return self.detail.removesuffix(" ".join(map(str, self.remedies))).rstrip()
+
+    def with_detail(self, *sentences: str | Remedy) -> Problem:
+        """Return this problem with another detail, in which the facts precede the remedies."""
+        facts = [one for one in sentences if isinstance(one, str)]
+        remedies = tuple(one for one in sentences if isinstance(one, Remedy))
+        detail = " ".join(filter(None, [*facts, *map(str, remedies)]))
+        return replace(self, detail=detail, remedies=remedies)
+
 
 def key_of(*parts: object) -> str:
     """Return the key of a problem, as in ``queue:email``."""
@@ -173,7 +188,7 @@ def key_of(*parts: object) -> str:
 
 
 def describe(
-    text: str, *sentences: str, kind: Kind, has_more: bool = False, **fields: Any
+    text: str, *sentences: str | Remedy, kind: Kind, has_more: bool = False, **fields: Any
 ) -> Problem:
     """Return a problem whose detail starts with who is affected and since when.
 
@@ -189,8 +204,8 @@ def describe(
         if has_more:
             doubt = _("Not all jobs were checked, so there may be others.")
     extent = _extent(tenants_to_count, fields.get("age"), has_more=has_more)
-    detail = " ".join(filter(None, [doubt, extent, *sentences]))
-    return Problem(text, detail, kind=kind, tenants=len(ids), **fields)
+    problem = Problem(text, kind=kind, tenants=len(ids), **fields)
+    return problem.with_detail(doubt, extent, *sentences)
 
 
 def name_tenants(problems: Sequence[Problem]) -> Iterator[Problem]:

@@ -123,8 +123,11 @@ class Tracer:
         capped = {other.name for other in self._others if other.subject is Subject.CAPPED_QUEUE}
         if queue is None or queue.is_paused or queue.queue_name in capped:
             return problem
-        sentences = [problem.detail, *explain_long_runs(queue, runs, self._backlog.caps)]
-        return replace(problem, detail=" ".join(sentences))
+        advice = explain_long_runs(queue, runs, self._backlog.caps)
+        if problem.is_error:
+            # The jobs are known to be stuck, and a cap wouldn't free their slots.
+            return problem.with_detail(problem.facts, *problem.remedies, *advice)
+        return problem.with_detail(problem.facts, *advice, *problem.remedies)
 
     def _find_failures(self, breakers: Sequence[BreakerState], muted: Collection[str]) -> None:
         guards = {name: breaker.name for breaker in breakers for name in breaker.job_names}

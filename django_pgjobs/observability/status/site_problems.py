@@ -34,6 +34,7 @@ from ..jobs.holds import reason_of
 from .job_problems import error_name, in_release
 from .lateness import Backlog
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+from .remedies import Remedy, remedy
 
 #: How many of a breaker's keys, or of a worker's job names, a problem lists.
 _NAMED: Final = 3
@@ -61,7 +62,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
     if vitals.leader_id is None:
         yield describe(
             _("The maintenance process is not running."),
-            _("Start it with manage.py pgjobs_maintain."),
+            remedy(_("Start it with `manage.py pgjobs_maintain`.")),
             kind=Kind.MAINTENANCE,
         )
     if vitals.overdue:
@@ -72,7 +73,9 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
         )
         yield describe(
             text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= OVERDUE_AT_MOST)},
-            _("Check that a worker or the maintenance process is running, and read its log."),
+            remedy(
+                _("Check that a worker or the maintenance process is running, and read its log.")
+            ),
             kind=Kind.OVERDUE_JOBS,
             size=vitals.overdue,
             cause=Kind.MAINTENANCE,
@@ -94,11 +97,11 @@ def unresponsive_worker_problem(
     else:
         retry = _("Its jobs will be retried automatically.")
     unserved = [queue.queue_name for queue in queues if queue.running and not queue.workers]
-    advice = ""
+    advice: str | Remedy = ""
     sequels: tuple[str, ...] = ()
     if unserved:
-        advice = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
-        advice %= {"queues": ", ".join(f"'{name}'" for name in unserved)}
+        start = _("No other worker serves %(queues)s. Start one with `manage.py pgjobs_worker`.")
+        advice = remedy(start, queues=", ".join(f"'{name}'" for name in unserved))
         sequels = (Kind.NO_WORKERS, *(key_of("queue", name) for name in unserved))
     return describe(
         text % values,
@@ -106,6 +109,7 @@ def unresponsive_worker_problem(
         retry,
         _("A job with no attempts left becomes dead instead."),
         advice,
+        remedy(_("If the worker is gone for good, you can recover its jobs now in the admin.")),
         kind=Kind.UNRESPONSIVE_WORKER,
         sequels=sequels,
         key=key_of("worker", worker.worker_id),
@@ -134,7 +138,7 @@ def problems_of_shutdowns(failures: Sequence[Failures]) -> Iterator[Problem]:
         yield describe(
             _("A worker was killed while stopping, before it could requeue its jobs."),
             _("In flight: %(names)s.") % {"names": first_of(names)},
-            _("Lower SHUTDOWN_TIMEOUT, or allow more time before SIGKILL."),
+            remedy(_("Lower `SHUTDOWN_TIMEOUT`, or allow more time before SIGKILL.")),
             kind=Kind.KILLED_WHILE_STOPPING,
         )
 
@@ -156,7 +160,7 @@ def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
     advice = _("Check that the maintenance process is running, and read its log.")
     return describe(
         text % {"name": schedule.name, "problem": schedule.problem},
-        "" if schedule.problem else advice,
+        "" if schedule.problem else remedy(advice),
         kind=Kind.LATE_SCHEDULE,
         key=key_of("schedule", schedule.tenant_id, schedule.name),
         tenant_id=schedule.tenant_id,
@@ -172,7 +176,12 @@ def unsynced_schedules_problem(schedules: UnsyncedSchedules) -> Problem:
     return describe(
         _("Schedules differ between the workers' code and the database: %(names)s.")
         % {"names": first_of(schedules.names)},
-        _("Run manage.py migrate with the current code, and restart workers that run other code."),
+        remedy(
+            _(
+                "Run `manage.py migrate` with the current code, and restart workers that run "
+                "other code."
+            )
+        ),
         kind=Kind.UNSYNCED_SCHEDULES,
         key=key_of(Kind.UNSYNCED_SCHEDULES, schedules.owner),
         subject=Subject.SCHEDULE,
@@ -219,8 +228,10 @@ def _with_error(problem: Problem, failures: Iterable[Failures | GateError]) -> P
     if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:
         return problem
     error = _("The latest error was %(error)s.") % {"error": error_name(latest.error_class)}
-    detail = f"{problem.detail} {error} {in_release(latest.release)}".rstrip()
-    return replace(problem, detail=detail, message=latest.message)
+    explained = problem.with_detail(
+        problem.facts, error, in_release(latest.release), *problem.remedies
+    )
+    return replace(explained, message=latest.message)
 
 
 def _open_keys(
@@ -259,10 +270,10 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
             "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s jobs.",
             held.jobs,
         )
-    probe = ""
+    probe: str | Remedy = ""
     if breaker.retry_in and breaker.state == "open":
-        probe = _("It will let a probe job through in %(time)s.")
-        probe %= {"time": duration(breaker.retry_in)}
+        wait = duration(breaker.retry_in)
+        probe = remedy(_("It will let a probe job through in %(time)s."), time=wait)
     private: tuple[str, ...] = ()
     if breaker.keyed_by:
         key_starts_at = len(breaker.keyed_by) + 1
@@ -309,7 +320,7 @@ def _strays_of(table: str, rows: str | None) -> Problem:
         fix = advice_on_partitions()
     return describe(
         text % {"table": table, "rows": rows},
-        fix,
+        remedy(fix),
         kind=Kind.PARTITIONS,
         key=key_of(Kind.PARTITIONS, table),
         cause=Kind.MAINTENANCE,
@@ -320,17 +331,18 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     """Yield the urgent findings of the last database check, unless that check is stale."""
     if state is None or state.age > STALE_AFTER:
         return
-    then = _("Checked %(time)s ago. Run manage.py pgjobs_doctor to check again and see the fix.")
-    then %= {"time": duration(state.age)}
+    checked = _("Checked %(time)s ago.") % {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
         for number, finding in enumerate(check.findings, start=1):
             key = key_of(Kind.DATABASE, check.id)
             if number > 1:
                 key = key_of(key, number)
-            yield Problem(
+            yield describe(
                 finding.text,
-                f"{finding.detail} {then}",
-                Subject.DATABASE,
+                finding.detail,
+                checked,
+                remedy(_("Run `manage.py pgjobs_doctor` to check again and see the fix.")),
+                subject=Subject.DATABASE,
                 kind=Kind.DATABASE,
                 key=key,
                 grace=_GRACE_OF_CHECKS.get(check.id, timedelta(0)),
@@ -340,11 +352,11 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
 def problems_of_locks(state: ServerState) -> Iterator[Problem]:
     """Yield a problem for each blocking session, with the SQL that terminates it."""
     for finding in check_locks(state, names_all=True).findings:
-        steps = " ".join(f"{step.title}: {step.sql}" for step in finding.steps)
-        yield Problem(
+        yield describe(
             finding.text,
-            f"{finding.detail} {steps}",
-            Subject.DATABASE,
+            finding.detail,
+            *(Remedy((f"{step.title}: ", step.sql)) for step in finding.steps),
+            subject=Subject.DATABASE,
             is_error=True,
             kind=Kind.DATABASE,
         )
@@ -353,7 +365,7 @@ def problems_of_locks(state: ServerState) -> Iterator[Problem]:
 def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
     return describe(
         _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
-        _("Finish the move with manage.py pgjobs_move_tenant."),
+        remedy(_("Finish the move with `manage.py pgjobs_move_tenant`.")),
         kind=Kind.TENANT_MOVE,
         key=key_of(Kind.TENANT_MOVE, tenant),
         subject=Subject.TENANT_MOVE,

@@ -20,6 +20,7 @@ from ...store.monitoring.stuck import Blocker, list_blockers
 from ..durations import duration
 from .lateness import BLOCKERS_EACH, ROWS_AT_MOST, USUAL_WITHIN, is_dependency
 from .problems import COUNT_AT_MOST, Kind, Problem, Subject, counted, describe, key_of
+from .remedies import Action, Remedy, remedy
 
 #: A job may snooze this often, and for this many times its queue's target.
 _SNOOZES: Final = 10
@@ -116,11 +117,12 @@ def with_stalls(others: Sequence[Problem], stalls: Stalls) -> list[Problem]:
 def _deadlock_problem(cycle: Sequence[Blocker]) -> Problem:
     named = [f"#{job.id} ({job.job_name})" for job in cycle[:3]] + ["…"] * bool(cycle[3:])
     advice = _(
-        "Cancel one, and redrive it when the others have finished: manage.py pgjobs_cancel %(id)d"
+        "Cancel one, and redrive it when the others have finished: `manage.py "
+        "pgjobs_cancel %(id)d`"
     )
     return describe(
         _("Jobs wait for each other (a deadlock): %(jobs)s.") % {"jobs": ", ".join(named)},
-        advice % {"id": cycle[-1].id},
+        remedy(advice, id=cycle[-1].id).applied_by(Action.CANCEL_JOB, id=cycle[-1].id),
         kind=Kind.DEADLOCK,
         key=key_of(Kind.DEADLOCK, min(job.job_name for job in cycle)),
         subject=Subject.BLOCKING_JOB,
@@ -139,7 +141,7 @@ def _message_problem(message: undone.UnreadMessage, meant: str) -> Problem:
     text = _("Job #%(id)d (%(name)s) has an unread message that seems to be misnamed.")
     return describe(
         text % {"id": message.job_id, "name": message.job_name},
-        describe_misnamed(message.sent_as, meant),
+        Remedy((describe_misnamed(message.sent_as, meant),)),
         _advice_on_expected_waits(),
         kind=Kind.MISNAMED_MESSAGE,
         key=key_of(Kind.MISNAMED_MESSAGE, message.job_name),
@@ -163,7 +165,7 @@ def _snoozing_problem(jobs: undone.SnoozingJobs) -> Problem:
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
         usual % {"time": duration(jobs.longest)} if jobs.longest else "",
-        _("Fix what the handler is waiting for, or cancel the jobs."),
+        remedy(_("Fix what the handler is waiting for, or cancel the jobs.")),
         _advice_on_expected_waits(),
         kind=Kind.SNOOZING,
         key=key_of(Kind.SNOOZING, jobs.job_name),
@@ -184,7 +186,9 @@ def _interrupted_problem(jobs: undone.InterruptedJobs) -> Problem:
     count = counted(len(jobs.ids), has_more=jobs.has_more)
     return describe(
         text % {"jobs": count, "name": jobs.job_name, "id": jobs.ids[0]},
-        _("Check whether the job makes its worker restart. If it is just long, save a cursor."),
+        remedy(
+            _("Check whether the job makes its worker restart. If it is just long, save a cursor.")
+        ),
         kind=Kind.INTERRUPTED,
         key=key_of(Kind.INTERRUPTED, jobs.job_name),
         subject=Subject.BLOCKING_JOB,
@@ -194,5 +198,6 @@ def _interrupted_problem(jobs: undone.InterruptedJobs) -> Problem:
     )
 
 
-def _advice_on_expected_waits() -> str:
-    return _('If this wait is normal, add the name of the job to PGJOBS["EXPECTED_WAITS"].')
+def _advice_on_expected_waits() -> Remedy:
+    text = _('If this wait is normal, add the name of the job to `PGJOBS["EXPECTED_WAITS"]`.')
+    return remedy(text)

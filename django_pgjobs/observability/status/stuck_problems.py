@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from django.utils.translation import gettext as _
@@ -17,6 +17,7 @@ from ...store.pauses import JobPauseState
 from ..durations import duration
 from .job_problems import error_name, in_release, renamed_job_advice
 from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .remedies import Action, Remedy, remedy
 
 #: How many jobs a problem names by id.
 _IDS_NAMED: Final = 3
@@ -34,19 +35,20 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         "%(jobs)s more jobs with this name are also running long.",
         len(runs) - 1,
     )
+    stop = _(
+        "See where it is with `manage.py pgjobs_show %(id)d --stack`. If it hangs, force stop "
+        "it: `manage.py pgjobs_cancel --force %(id)d`. That also cancels the jobs that need it, "
+        "unless you add `--run-again`."
+    )
     return describe(
         _("Job #%(id)d (%(name)s) has been running for %(time)s.") % values,
         _("It usually takes %(time)s.") % {"time": duration(usual.median)}
         if usual
-        else _("It has no recent runs to compare with. If it needs this long, set a timeout."),
+        else _("It has no recent runs to compare with."),
         more % {"jobs": others} if runs[1:] else "",
         in_release(first.release),
-        _(
-            "See where it is with manage.py pgjobs_show %(id)d --stack. If it hangs, force stop "
-            "it: manage.py pgjobs_cancel --force %(id)d. That also cancels the jobs that need it, "
-            "unless you add --run-again."
-        )
-        % values,
+        remedy(stop, id=first.id).applied_by(Action.FORCE_STOP, id=first.id),
+        "" if usual else remedy(_("If it needs this long, set a timeout.")),
         kind=Kind.LONG_RUNNING,
         key=key_of(Kind.LONG_RUNNING, first.job_name),
         sequels=(key_of(Kind.CANCELLED_DEPENDENTS, first.job_name),),
@@ -69,15 +71,15 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     )
     name = failures.job_name
     values = {"name": name, "error": error_name(failures.error_class, failures.fingerprint)}
+    retry = _(
+        "Fix the cause. The jobs are retried automatically, or at once with: `manage.py "
+        "pgjobs_reschedule --job %(name)s --status retrying`"
+    )
     return describe(
         text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
         in_release(failures.release),
-        _(
-            "Fix the cause. The jobs are retried automatically, or at once with: manage.py "
-            "pgjobs_reschedule --job %(name)s --status retrying"
-        )
-        % values,
+        remedy(retry, name=name).applied_by(Action.RETRY_JOBS, status="failed", job=name),
         kind=Kind.FAILING,
         key=key_of("error", name, failures.fingerprint),
         subject=Subject.FAILING_JOBS,
@@ -91,7 +93,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     )
 
 
-def _blocked(blocked: Blocked, text: str, *sentences: str, **fields: Any) -> Problem:
+def _blocked(blocked: Blocked, text: str, *sentences: str | Remedy, **fields: Any) -> Problem:
     """Return an error about late jobs at some gates, the longest wait first."""
     first = blocked[0]
     wait = _("Job #%(id)d has been due for %(time)s; the target is %(target)s.")
@@ -143,24 +145,38 @@ def limit_problem(
         else "",
         _("Its rate is %(most)d per %(period)s.") % rate if limit.per_period is not None else "",
         _("It is held by %(jobs)s.") % {"jobs": held} if held else "",
-        _("Raise it in the admin, under Limits."),
-        "" if limit.is_zero else _('If it is slow on purpose, add it to PGJOBS["SLOW_LIMITS"].'),
+        *_advice_on_limit(limit),
         key=limit_key(limit),
         subject=Subject.LIMIT,
         name=limit.name,
     )
 
 
+def _advice_on_limit(limit: stuck.LimitRule) -> Iterator[Remedy]:
+    if limit.is_key_paused:
+        yield remedy(_("To resume the tenant or key, find its pause on the admin's overview."))
+    elif limit.is_zero:
+        resume = remedy(_("Resume the limit in the admin when it is safe to run its jobs."))
+        yield resume.applied_by(Action.RESUME_LIMIT, name=limit.name)
+    else:
+        yield remedy(_("Raise it in the admin, under Limits."))
+        yield _advice_on_slow_limits()
+
+
+def _advice_on_slow_limits() -> Remedy:
+    return remedy(_('If it is slow on purpose, add it to `PGJOBS["SLOW_LIMITS"]`.'))
+
+
 def exhausted_limit_problem(limit: ExhaustedLimit, blocked: Blocked) -> Problem:
     """Report a limit that stays exhausted. It has the key of ``limit_problem``, for one alert."""
     advice = _(
-        "Its jobs have raised LimitExhausted. Check the quota and the status of the service "
+        "Its jobs have raised `LimitExhausted`. Check the quota and the status of the service "
         "that they call, or lower the limit to what it allows."
     )
     return describe(
         _("Limit '%(name)s' stays exhausted.") % {"name": limit.name},
-        advice,
-        _('If it is slow on purpose, add it to PGJOBS["SLOW_LIMITS"].'),
+        remedy(advice),
+        _advice_on_slow_limits(),
         kind=Kind.BLOCKED,
         key=key_of("limit", limit.name),
         subject=Subject.LIMIT,
@@ -181,12 +197,13 @@ def paused_job_problem(pause: JobPauseState, blocked: Blocked) -> Problem:
     )
     by = _("Paused by %(actor)s %(time)s ago.") if pause.paused_by else _("Paused %(time)s ago.")
     name = pause.job_name
+    resume = _("When it is safe to run them: `manage.py pgjobs_resume --job %(name)s`")
     return _blocked(
         blocked,
         text % {"name": name, "jobs": jobs},
         by % {"actor": shown(pause.paused_by), "time": duration(pause.paused_for)},
         f"“{pause.pause_reason}”" if pause.pause_reason else "",
-        _("When it is safe to run them: manage.py pgjobs_resume --job %(name)s") % {"name": name},
+        remedy(resume, name=name).applied_by(Action.RESUME_JOBS, job=name),
         kind=Kind.PAUSED_JOB,
         key=key_of("pause", name),
         subject=Subject.PAUSED_JOB,
@@ -215,12 +232,12 @@ def behind_job_problem(key: str, blocked: Blocked, first: stuck.Blocker) -> Prob
     )
 
 
-def _advice_on(job: stuck.Blocker) -> str:
+def _advice_on(job: stuck.Blocker) -> Remedy:
     text = _(
-        "Job #%(id)d is %(status)s. See why with manage.py pgjobs_why %(id)d, and cancel it if "
-        "it is not needed."
+        "Job #%(id)d is %(status)s. See why with `manage.py pgjobs_why %(id)d`, and cancel it "
+        "if it is not needed."
     )
-    return text % {"id": job.id, "status": JobStatus(job.status).label}
+    return remedy(text, id=job.id, status=JobStatus(job.status).label)
 
 
 def blocked_problem(key: str, blocked: Blocked) -> Problem:
@@ -235,7 +252,7 @@ def blocked_problem(key: str, blocked: Blocked) -> Problem:
     return _blocked(
         blocked,
         text % {"jobs": jobs, "queue": first.queue_name},
-        _("Open a job to see what it is waiting for."),
+        remedy(_("Open a job to see what it is waiting for.")),
         key=key,
         subject=Subject.BLOCKING_JOB,
         name=first.queue_name,
@@ -280,9 +297,11 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
     )
     return describe(
         text % {"schedule": name.schedule, "name": name.job_name, "count": name.schedules},
-        _("If the code no longer declares it, as after a rollback, run manage.py migrate.")
+        remedy(
+            _("If the code no longer declares it, as after a rollback, run `manage.py migrate`.")
+        )
         if name.is_declared
-        else _("Change the schedule's job, or pause or delete the schedule."),
+        else remedy(_("Change the schedule's job, or pause or delete the schedule.")),
         renamed_job_advice(name.job_name),
         kind=Kind.UNKNOWN_JOB,
         key=key_of("job", name.job_name),

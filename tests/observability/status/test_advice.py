@@ -386,7 +386,8 @@ def a_deploy_without_migrate(site, request):
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_cause_gets_its_own_advice(connection, request, name):
+def test_a_cause_gets_its_own_advice(connection, request, settings, name):
+    settings.PGJOBS = {**settings.PGJOBS, "HOLDS_FAIL_HEALTH": True}
     kind, advice, nearest, stage = CASES[name]
     rows.set_up_site(connection)
 

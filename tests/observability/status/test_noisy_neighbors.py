@@ -31,7 +31,8 @@ def names(ids):
 
 @pytest.fixture(autouse=True)
 def _four_slots(site, settings):
-    settings.PGJOBS = {**settings.PGJOBS, "TENANT_NAMES": f"{__name__}.names"}
+    own = {"TENANT_NAMES": f"{__name__}.names", "HOLDS_FAIL_HEALTH": True}
+    settings.PGJOBS = {**settings.PGJOBS, **own}
     JobWorker.objects.update(concurrency=4)
 
 
@@ -174,14 +175,14 @@ def test_batch_pages_name_the_tenant(admin_client):
 
 
 @pytest.mark.parametrize("most", [None, 10])
-def test_the_limit_is_recommended_before_the_cap(site, most):
+def test_the_cap_is_recommended_before_the_limit(site, most):
     cap(most)
     run(4)
     late(QUIET)
 
     text = detail(site)
 
-    assert text.index("per_tenant") < text.index("SLOW_LIMITS") < text.index("Max concurrent")
+    assert text.index("Max concurrent") < text.index("per_tenant") < text.index("SLOW_LIMITS")
 
 
 @pytest.mark.parametrize(("waiting", "is_long"), [(NOISY, False), (QUIET, False), (QUIET, True)])
