@@ -19,6 +19,9 @@ from tools.machine import free_port
 
 from .blocks import DOCS, blocks_of
 
+#: Versions of Django, each with versions of Python that it runs on.
+DJANGOS = {"5.2": ("3.11", "3.12"), "6.1": ("3.13", "3.12", "3.14")}
+
 
 class Reader:
     """Runs the commands of a page and writes its files.

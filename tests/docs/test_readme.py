@@ -10,10 +10,7 @@ import pytest
 
 from tools.interpreters import find_python
 
-from .reader import Stranger, quickstart_blocks, wait_for
-
-#: Versions of Django, each with versions of Python that it runs on.
-DJANGOS = {"5.2": ("3.11", "3.12"), "6.1": ("3.13", "3.12", "3.14")}
+from .reader import DJANGOS, Stranger, quickstart_blocks, wait_for
 
 pytestmark = pytest.mark.slow
 
