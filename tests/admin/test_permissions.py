@@ -255,8 +255,8 @@ def test_a_blocked_job_names_its_breaker(viewer):
 
 
 @pytest.mark.parametrize("model", MODELS)
-def test_the_index_links_to_every_list(viewer, model):
-    assert f'href="{url(model)}"' in viewer.get("/admin/").content.decode()
+def test_all_pages_links_to_every_list(viewer, model):
+    assert f'href="{url(model)}"' in viewer.get("/admin/django_pgjobs/?pages").text
 
 
 def test_an_idempotency_key_is_as_private_as_the_arguments_it_is_made_of(viewer, operator):
