@@ -44,11 +44,15 @@ class PgJobsConfig(AppConfig):
         from .celery import loading  # noqa: PLC0415
         from .celery.discovery import discover, find_definition  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415
+        from .definitions.arguments.lookups import add_payload_lookups  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
         from .definitions.tenancy.schedule_keys import keep_key_on_save  # noqa: PLC0415
-        from .models import CronSchedule  # noqa: PLC0415
+        from .models import ActiveJob, CompletedJob, CronSchedule  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
         from .producer import web_requests  # noqa: F401, PLC0415
+
+        for model in (ActiveJob, CompletedJob, CronSchedule):
+            add_payload_lookups(model)
 
         if _uses_tasks():
             # Importing it tells workers how to find django.tasks tasks.

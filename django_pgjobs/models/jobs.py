@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Self
+from typing import Any, Protocol, Self
 
 from django.db import models
 from django.db.models.expressions import RawSQL
@@ -21,6 +21,13 @@ CLAIM_ORDER = (
     "(date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint "
     "- priority * priority_worth"
 )
+
+
+class _Job(Protocol):
+    """A function that is declared with ``@job``, whose class is in a higher layer."""
+
+    @property
+    def definition(self) -> Any: ...
 
 
 class JobQuerySet(models.QuerySet[Any]):
@@ -42,8 +49,16 @@ class JobQuerySet(models.QuerySet[Any]):
         """Return the jobs of one queue."""
         return self.filter(queue_name=queue_name)
 
-    def of_job(self, job_name: str) -> Self:
-        """Return the jobs with the given name."""
+    def of_job(self, job_name: str | _Job) -> Self:
+        """Return the jobs with a name, or those of a ``@job`` function, under any of its names.
+
+        Raises:
+            TypeError: the function is not a job.
+        """
+        if definition := getattr(job_name, "definition", None):
+            return self.filter(job_name__in=definition.names)
+        if callable(job_name) or hasattr(job_name, "enqueue"):
+            raise TypeError(f"{job_name!r} is not declared with @job. Pass the job's name.")
         return self.filter(job_name=job_name)
 
     def of_tenant(self, tenant_id: Tenant) -> Self:

@@ -228,7 +228,9 @@ class Search:
     def _conditions(self, model: type[Any]) -> Q:
         values = [{name: one} for name, value in self.arguments for one in value.stored]
         in_tasks: list[Any] = [{_TASK_KWARGS: one} for one in values]
-        found = _any(Q(payload__contains=one) for one in values + in_tasks)
+        # As expressions, these stored forms are compared as they are.
+        forms = (Value(one, models.JSONField()) for one in values + in_tasks)
+        found = _any(Q(payload__contains=form) for form in forms)
         return found if model is CronSchedule else found | self._has_tag("tags")
 
     def _search_parts(self, jobs: models.QuerySet[Any]) -> None:

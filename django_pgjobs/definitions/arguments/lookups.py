@@ -1,0 +1,257 @@
+"""ORM lookups on ``payload`` that take an argument as it was passed, such as a UUID.
+
+``exact``, ``in`` and ``contains`` compare with each form in which the value may be stored. One of
+them is always its plain JSON, if it has any, so a filter can also spell out the stored form.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from decimal import Decimal
+from functools import partial
+from itertools import product
+from typing import Any, Final, TypeAlias
+from zoneinfo import ZoneInfo
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models import Field, Model
+from django.db.models.fields.json import (
+    DataContains,
+    JSONExact,
+    KeyTransform,
+    KeyTransformExact,
+    KeyTransformIn,
+)
+from django.db.models.sql.compiler import SQLCompiler
+from django.utils import timezone
+
+from ...exceptions import InvalidPayload
+from .attributes import COLLECTIONS, to_data
+from .codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
+from .old_workers import GUARD_NAME
+
+#: A piece of SQL with its parameters.
+Sql: TypeAlias = tuple[str, tuple[Any, ...]]
+
+#: The ways from an argument to its data: a plain value, an object, and an object with notes.
+_TO_DATA: Final = ((), (TYPED,), (TYPED, NOTED, "0"))
+
+#: An equal Decimal is found with up to this many places.
+_PLACES: Final = 20
+
+_TIMEDELTA: Final = re.compile(r'\{"\$timedelta": \[[-0-9, ]+\]\}')
+
+
+def add_payload_lookups(model: type[Model]) -> None:
+    """Install the lookups on a model's field.
+
+    It stays a plain ``JSONField``, because libraries look a field up by its exact class.
+    """
+    field: Any = model._meta.get_field("payload")
+    field.register_lookup(PayloadExact)
+    field.register_lookup(PayloadContains)
+    vars(field)["get_transform"] = partial(_get_transform, field)
+
+
+def _get_transform(field: Any, name: str) -> Any:
+    registered = Field.get_transform(field, name)
+    return registered or partial(ArgumentTransform, name)
+
+
+class ArgumentTransform(KeyTransform):
+    """An argument, or a part of one."""
+
+
+@ArgumentTransform.register_lookup
+class ArgumentExact(KeyTransformExact):
+    """``payload__order_id=value``."""
+
+    def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
+        if _is_expression(self.rhs):
+            return self.as_sql(compiler, connection)
+        column, keys = _split(self.lhs, compiler)
+        return _equals(column, keys, [self.rhs])
+
+
+@ArgumentTransform.register_lookup
+class ArgumentIn(KeyTransformIn):
+    """``payload__order_id__in=values``. As in any ``in``, None matches nothing."""
+
+    def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
+        is_plain = not _is_expression(self.rhs) and not any(map(_is_expression, self.rhs))
+        values = [value for value in self.rhs if value is not None] if is_plain else []
+        if not values:
+            return self.as_sql(compiler, connection)
+        column, keys = _split(self.lhs, compiler)
+        return _equals(column, keys, values)
+
+
+class PayloadExact(JSONExact):
+    """``payload={…}``: these arguments, and no others."""
+
+    def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
+        column, keys = _split(self.lhs, compiler)
+        if keys or not _is_arguments(self.rhs):
+            return self.as_sql(compiler, connection)
+        sql, params = column
+        others = f"CASE jsonb_typeof({sql}) WHEN 'object' THEN {sql} - %s::text[] END = '{{}}'"
+        has_no_others = others, (*params, *params, [*self.rhs, GUARD_NAME])
+        equal = [_equals(column, [name], [value]) for name, value in self.rhs.items()]
+        return _or_false(_join("AND", [has_no_others, *equal]))
+
+
+class PayloadContains(DataContains):
+    """``payload__contains={…}``, and ``payload__order_ids__contains=[…]``."""
+
+    def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
+        column, keys = _split(self.lhs, compiler)
+        if keys and not _is_expression(self.rhs) and self.rhs is not None:
+            return _part_contains(column, keys, self.rhs)
+        if not keys and _is_arguments(self.rhs):
+            return _join("AND", [_has_argument(column, *item) for item in self.rhs.items()])
+        return super().as_postgresql(compiler, connection)
+
+
+def _is_expression(value: object) -> bool:
+    return hasattr(value, "resolve_expression")
+
+
+def _is_arguments(value: Any) -> bool:
+    return isinstance(value, Mapping) and {type(name) for name in value} == {str}
+
+
+def _split(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
+    """Return the column of a lookup's left side, and the keys that follow it."""
+    keys: list[str] = []
+    while isinstance(expression, ArgumentTransform):
+        keys.insert(0, expression.key_name)
+        expression = expression.lhs
+    sql, params = compiler.compile(expression)
+    return (sql, tuple(params)), keys
+
+
+def _equals(column: Sql, keys: Sequence[str], values: Sequence[Any]) -> Sql:
+    forms = [form for value in values for form in _forms_of(value, keys[0])]
+    if len(keys) > 1:
+        return _compare(_find(column, _paths(keys)), "=", forms)
+    typed = [{TYPED: form} for form in forms]
+    found = _compare(_find(column, [keys]), "=", forms + typed)
+    if all(to_data(value) == value for value in values):
+        # Only objects have notes. Without this second condition, an index on the argument works.
+        return found
+    noted = _compare(_find(column, [[*keys, *_TO_DATA[-1]]]), "=", forms)
+    return _join("OR", [found, _or_false(noted)])
+
+
+def _has_argument(column: Sql, name: str, value: Any) -> Sql:
+    forms = [
+        {name: stored}
+        for form in _forms_of(value, name)
+        for stored in (form, {TYPED: form}, {TYPED: {NOTED: [form]}})
+    ]
+    argument = _find(column, [[name]])
+    return _join("AND", [_compare(column, "@>", forms), *_has_durations(argument, name, value)])
+
+
+def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
+    forms = _forms_of(value, keys[0])
+    if isinstance(value, COLLECTIONS):
+        members = _forms_of(list(value), keys[0])
+    else:
+        # PostgreSQL finds a single number or string in an array. A UUID must be found there too.
+        members = [] if isinstance(value, Mapping) else [[form] for form in forms]
+    forms += members + [{tag: items} for tag in ARRAY_TAGS for items in members]
+    conditions = [_compare(_find(column, _paths(keys)), "@>", forms)]
+    if len(keys) == 1:
+        typed = [_find(column, [[*keys, *path]]) for path in _TO_DATA[1:]]
+        conditions += [_or_false(_compare(data, "@>", forms)) for data in typed]
+    durations = _has_durations(_find(column, _paths(keys)), keys[0], value)
+    return _join("AND", [_join("OR", conditions), *durations])
+
+
+def _has_durations(part: Sql, name: str, value: Any) -> list[Sql]:
+    """Containment ignores the order in an array, so it would take one day for one second."""
+    if _plain_json(value):
+        return []
+    sql, params = part
+    durations = _TIMEDELTA.findall(json.dumps(_encode(value, name)))
+    return [(f"strpos({sql}::text, %s) > 0", (*params, text)) for text in durations]
+
+
+def _forms_of(value: Any, name: str) -> list[Any]:
+    """Return the JSON values that may stand for a value.
+
+    Raises:
+        InvalidPayload: it has none, as for a model instance.
+    """
+    forms = _plain_json(value)
+    try:
+        encoded = [_encode(equal, name) for equal in (value, *_equal_values(value))]
+    except InvalidPayload:
+        if not forms:
+            raise
+        return forms
+    return forms + encoded
+
+
+def _plain_json(value: Any) -> list[Any]:
+    """Return what Django alone would compare with, if it can serialize the value."""
+    with suppress(TypeError, ValueError):
+        return [json.loads(json.dumps(value, allow_nan=False))]
+    return []
+
+
+def _encode(value: Any, name: str) -> Any:
+    _tag, data = split_tag(to_json(Typed(to_data(value)), (name,)))
+    return data
+
+
+def _equal_values(value: Any) -> Iterator[Any]:
+    """Yield the likely spellings of a value. A form and the database don't return the same one."""
+    if isinstance(value, Decimal) and value.is_finite() and abs(value.adjusted()) < 2 * _PLACES:
+        rounded = (Decimal(f"{value:.{places}f}") for places in range(_PLACES + 1))
+        yield from (number for number in rounded if number == value)
+    elif isinstance(value, datetime) and value.tzinfo:
+        local = timezone.get_default_timezone(), timezone.get_current_timezone()
+        with suppress(OverflowError):
+            yield from (value.astimezone(zone) for zone in (UTC, ZoneInfo("UTC"), *local))
+
+
+def _paths(keys: Sequence[str]) -> list[list[str]]:
+    """Return where the keys may lead in a stored payload. The first path takes them literally."""
+    name, *inner = keys
+    steps = [
+        [(key,), (TUPLE, key), (INT_KEYS, key)] if re.fullmatch("-?[0-9]+", key) else [(key,)]
+        for key in inner
+    ]
+    ways = product(_TO_DATA if inner else [()], *steps)
+    return [[name, *(key for step in way for key in step)] for way in ways]
+
+
+def _find(column: Sql, paths: Sequence[Sequence[str]]) -> Sql:
+    """Return the value at the first of the paths that exists."""
+    sql, params = column
+    if len(paths[0]) == 1:
+        return f"({sql} -> %s::text)", (*params, paths[0][0])
+    values = ", ".join(f"{sql} #> %s::text[]" for _path in paths)
+    return f"coalesce({values})", tuple(one for path in paths for one in (*params, list(path)))
+
+
+def _compare(left: Sql, operator: str, forms: Iterable[Any]) -> Sql:
+    sql, params = left
+    texts = list(dict.fromkeys(map(json.dumps, forms)))
+    return f"{sql} {operator} ANY (%s::jsonb[])", (*params, texts)
+
+
+def _or_false(condition: Sql) -> Sql:
+    sql, params = condition
+    return f"({sql}) IS TRUE", params
+
+
+def _join(operator: str, conditions: Sequence[Sql]) -> Sql:
+    sql = f" {operator} ".join(sql for sql, _params in conditions)
+    return f"({sql})", tuple(param for _sql, params in conditions for param in params)
