@@ -18,7 +18,7 @@ from ..definitions.arguments.attributes import ADDED_FIELD, inputs_of
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
 from ..parsing import from_project_time, make_plain
-from ..parsing.tenants import Tenant, plain_tenant
+from ..parsing.tenants import Tenant, plain_tenant, tenant_problems
 from ..states import FINAL, JobStatus
 from ..store.administer import (
     FoundJobs,
@@ -77,7 +77,7 @@ class UnfinishedFilter(_Filter):
     Attributes:
         job: the job name.
         queue: the queue name.
-        tenant: an id, a UUID or a model instance, or 0 for jobs without a tenant.
+        tenant: an id, a UUID, a string or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         status: a stored status value, such as ``pending``.
         since: enqueued at or after this aware datetime.
@@ -129,7 +129,7 @@ class UnsuccessfulFilter(_Filter):
         status: ``dead`` or ``cancelled``.
         job: the job name.
         queue: the queue name.
-        tenant: an id, a UUID or a model instance, or 0 for jobs without a tenant.
+        tenant: an id, a UUID, a string or a model instance, or 0 for jobs without a tenant.
         batch: the batch id.
         fingerprint: the fingerprint of the job's last error.
         error_classes: the dotted path of that error's class, or several with commas between them.
@@ -281,12 +281,7 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
         raise OperationError(f"all must be True or False, not {wanted.all!r}.")
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
-    if isinstance(wanted.tenant, Model) and wanted.tenant.pk is None:
-        raise OperationError(
-            f"tenant is a deleted or unsaved {type(wanted.tenant).__name__}. Create the filter "
-            "before you delete it. Don't pass its pk, which is None."
-        )
-    object.__setattr__(wanted, "tenant", plain_tenant(wanted.tenant))
+    object.__setattr__(wanted, "tenant", _tenant_id(wanted.tenant))
     for name in ("tenant", "batch"):
         number = getattr(wanted, name)
         if number is not None and (type(number) is not int or number not in _BIGINT):
@@ -301,6 +296,18 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
             isinstance(instant, datetime) and timezone.is_aware(instant)
         ):
             raise OperationError(f"{name} must be an aware datetime, not {instant!r}.")
+
+
+def _tenant_id(given: Tenant | None) -> Any:
+    if isinstance(given, Model) and given.pk is None:
+        raise OperationError(
+            f"tenant is a deleted or unsaved {type(given).__name__}. Create the filter "
+            "before you delete it. Don't pass its pk, which is None."
+        )
+    tenant = plain_tenant(given)
+    if isinstance(tenant, str):
+        raise OperationError(*tenant_problems(tenant))
+    return tenant
 
 
 def _check_text(name: str, value: object) -> None:

@@ -12,7 +12,8 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ..observability.tenant_names import AmbiguousName, find_tenant, tenant_in
+from ..observability.tenant_names import AmbiguousName, tenant_in
+from ..observability.typed_tenants import TEXT_PREFIX, read_tenant
 from ..parsing import (
     ParseError,
     parse_datetime,
@@ -28,12 +29,21 @@ from .options import Ids, Many
 class Tenants(Many):
     """Collects tenants. Text that is a tenant's whole name isn't split at its commas."""
 
+    def read(self, value: Any) -> list[Any]:
+        if isinstance(value, bool):
+            # As text, it would be looked up as a key.
+            raise ArgumentTypeError(f"needs a tenant, not {value}")
+        return super().read(value)
+
     def _split(self, text: str) -> list[str]:
         items = super()._split(text)
         if items == [text] or None not in map(tenant_in, items):
             return items
+        if text.startswith(TEXT_PREFIX):
+            # As a whole, "text:a,text:b" would be one new tenant.
+            return items
         try:
-            return [str(find_tenant(text))]
+            return [f"#{read_tenant(text)}"]
         except AmbiguousName:
             raise
         except ParseError:
@@ -55,7 +65,10 @@ def add_job_filter_options(parser: ArgumentParser) -> None:
     add_job_option(parser, "Only jobs with these names.")
     parser.add_argument("--queue", action=Many, help="Only jobs in these queues.")
     parser.add_argument(
-        "--tenant", action=Tenants, type=tenant, help="Tenant ids (0 for none), UUIDs or names."
+        "--tenant",
+        action=Tenants,
+        type=tenant,
+        help="Tenant ids (0 for none), UUIDs, names or keys.",
     )
 
 
@@ -97,11 +110,12 @@ def _keeping_message(requirement: str = "") -> Iterator[None]:
 
 
 def tenant(given: object) -> int:
-    """Parse a tenant's id, UUID or name. ``call_command`` may also pass a model instance."""
-    if re.fullmatch(r"0\d\d", text := str(plain_tenant(given))):
+    """Parse a tenant's id, UUID, name or string. ``call_command`` may also pass an instance."""
+    text = given if isinstance(given, str) else str(plain_tenant(given))
+    if re.fullmatch(r"0\d\d", text):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
     with _keeping_message():
-        return find_tenant(text)
+        return read_tenant(text)
 
 
 def integer(text: str) -> int:

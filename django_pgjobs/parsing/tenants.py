@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from hashlib import sha256
 from typing import Any, Final, Self, TypeAlias
 from uuid import UUID
@@ -12,7 +13,7 @@ from django.db.models import Model
 from ..exceptions import InvalidOption
 from . import parse_integer, plain, short_repr
 
-Tenant: TypeAlias = int | UUID | Model
+Tenant: TypeAlias = int | UUID | str | Model
 TenantKey: TypeAlias = int | UUID | str
 UUID_TEXT: Final = r"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
 
@@ -66,7 +67,7 @@ def tenant_number(key: str | UUID) -> int:
 
 
 def plain_tenant(value: Any) -> Any:
-    """Return the id of a UUID or a model instance. Other values are left to validation."""
+    """Return the id of a UUID, a string or a model instance. Others are left to validation."""
     return plain(keyed_tenant(value))
 
 
@@ -78,7 +79,26 @@ def keyed_tenant(value: Any) -> Any:
         # Until the instance is loaded again, its key is whatever was assigned, such as "7".
         key = value._meta.pk.to_python(value.pk)
         return HashedTenant.of(plain(key)) if isinstance(key, str) else keyed_tenant(key)
-    return HashedTenant.of(value) if isinstance(value, UUID) else plain(value)
+    if isinstance(value, UUID):
+        return HashedTenant.of(value)
+    value = plain(value)
+    return tenant_of_text(value) if isinstance(value, str) and _is_only_text(value) else value
+
+
+def tenant_of_text(text: str) -> HashedTenant:
+    """Return the tenant of a string key. A UUID is the same tenant as its text, in either case."""
+    return HashedTenant.of(UUID(text) if re.fullmatch(UUID_TEXT, text) else text)
+
+
+def _is_only_text(text: str) -> bool:
+    """Return False for text such as "7", whose tenant under ``tenant_by`` depends on a type."""
+    if re.fullmatch(UUID_TEXT, text):
+        return True
+    for kind in (int, UUID):
+        with suppress(ValueError):
+            kind(text)
+            return False
+    return bool(text)
 
 
 def may_be_hash(tenant: object) -> bool:
@@ -118,6 +138,8 @@ def without_key(tenant_id: int) -> int:
 
 def with_entered_key(tenant_id: int, text: str) -> int:
     """Give an id its key, if the text that it was read from is its number or its UUID."""
+    if isinstance(tenant_id, HashedTenant) and tenant_id.key is not None:
+        return tenant_id
     text = text.strip().lower()
     return with_stored_key(tenant_id, text if text.isdigit() else f"uuid:{text}")
 
@@ -127,10 +149,16 @@ def tenant_problems(tenant: object) -> list[str]:
     # Excludes the smallest bigint, as priorities do.
     if type(tenant) is HashedTenant or (type(tenant) is int and abs(tenant) < 2**63):
         return []
-    return [
-        "tenant must be a whole number of at most 63 bits, a UUID or a saved model instance, not "
-        f"{short_repr(tenant)}. Use tenant_number() to convert a string."
-    ]
+    problem = (
+        "tenant must be a whole number of at most 63 bits, a UUID, a non-empty string or a saved "
+        f"model instance, not {short_repr(tenant)}."
+    )
+    if isinstance(tenant, str) and tenant:
+        problem += (
+            " As a string, it is another tenant than as a number or a UUID. Say which you mean, "
+            "with tenant_number(), int() or UUID()."
+        )
+    return [problem]
 
 
 def parse_tenant(text: str) -> int:

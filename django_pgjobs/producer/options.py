@@ -97,9 +97,9 @@ class EnqueueOptions:
         delay: start no earlier than this long from now, by the database server's clock: a
             timedelta, a number of seconds, or text such as ``"5 min"``.
         at: start no earlier than this time. A naive datetime is in the default time zone.
-        tenant: the tenant whose share of the workers it uses: an id (0 for none), a UUID or a
-            model instance. Defaults to the argument that the job's ``tenant_by`` names, or else to
-            the result of ``PGJOBS["CURRENT_TENANT"]``.
+        tenant: the tenant whose share of the workers it uses: an id (0 for none), a UUID, a
+            string or a model instance. Defaults to the argument that the job's ``tenant_by``
+            names, or else to the result of ``PGJOBS["CURRENT_TENANT"]``.
         idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
             returns that job.
         replace: if the job with the same key has not started, it gets these arguments. With
@@ -169,10 +169,9 @@ class EnqueueOptions:
         Raises:
             InvalidOption: an option is unknown or has an invalid value.
         """
-        known = [field.name for field in dataclasses.fields(self)]
         for name in changes:
-            if name not in known:
-                raise InvalidOption(f"using() has no option {name!r}. {suggest(name, known)}")
+            if name not in _NAMES:
+                raise InvalidOption(f"using() has no option {name!r}. {suggest(name, _NAMES)}")
         changes = {
             name: value if name == "tenant" else plain(value) for name, value in changes.items()
         }
@@ -182,7 +181,13 @@ class EnqueueOptions:
             changes["batch"] = changes["batch"].id
         for name in _WANTS.keys() & changes.keys():
             changes[name] = _dependencies(name, changes[name])
+        if self is NO_OPTIONS:
+            # replace() would spend most of its time copying the defaults.
+            return EnqueueOptions(**changes)
         return dataclasses.replace(self, **changes)
+
+
+_NAMES: Final = tuple(field.name for field in dataclasses.fields(EnqueueOptions))
 
 
 def option_for(name: str) -> str | None:
@@ -358,3 +363,7 @@ def _key_problems(options: EnqueueOptions) -> list[str]:
     if options.meta is not None and not isinstance(options.meta, Mapping):
         problems.append(f"meta must be a dict, not {short_repr(options.meta)}.")
     return problems
+
+
+#: Last, because creating it calls the functions above.
+NO_OPTIONS: Final = EnqueueOptions()

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from django import forms
 
-from ...observability.tenant_names import find_tenant
+from ...observability.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_duration, parse_integer
 from ...parsing.tenants import UUID_TEXT, parse_tenant
 
@@ -37,13 +37,13 @@ class TenantIdInput(IntegerField):
 
 
 class TenantField(forms.CharField):
-    """A tenant's id or UUID, or the name of one that is ``among`` those given. None is all."""
+    """A tenant's id or UUID, or the name or key of one ``among`` those given. None is all."""
 
     among: frozenset[int] | None = frozenset()
 
     def clean(self, value: Any) -> int | None:
         try:
-            return find_tenant(text, self.among) if (text := super().clean(value)) else None
+            return read_tenant(text, self.among) if (text := super().clean(value)) else None
         except ParseError as error:
             raise forms.ValidationError(error.translated, code="invalid") from None
 

@@ -14,7 +14,7 @@ from django.db import models
 from django.db.models import Q
 from django.utils.translation import gettext as _
 
-from ...observability.tenant_names import find_tenant
+from ...observability.typed_tenants import read_tenant
 from ...parsing import ParseError, parse_datetime, parse_id
 from ...states import JobStatus
 from ..common.base import BIGINT, is_storable
@@ -340,7 +340,7 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
 def _value_of(column: str, text: str, tenants: Collection[int] | None = ()) -> Any:
     if column == "tenant_id":
         try:
-            return find_tenant(text, tenants)
+            return read_tenant(text, tenants)
         except ParseError as error:
             raise SearchError(error.translated) from None
     if column == "status":

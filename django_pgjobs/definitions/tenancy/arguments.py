@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 from uuid import UUID
 
 from ...exceptions import InvalidPayload
-from ...parsing import short_repr
+from ...parsing import plain, short_repr
 from ...parsing.suggestions import suggest
 from ...parsing.tenants import UUID_TEXT, HashedTenant, keyed_tenant, tenant_problems
 from ..arguments.codec import Typed
@@ -50,9 +50,10 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
     name = job.tenant_by
     if name is None or (value := _value_of(job, name, arguments)) is None:
         return 0
-    tenant = keyed_tenant(value)
-    if isinstance(tenant, str):
-        tenant = _read_text(tenant, annotation_of(job.receiver, name))
+    if isinstance(value, str):
+        tenant = _read_text(plain(value), annotation_of(job.receiver, name))
+    else:
+        tenant = keyed_tenant(value)
     if not isinstance(tenant, int) or tenant_problems(tenant):
         raise InvalidPayload(
             f"The argument {name!r} is the tenant of {job.name}, but this "
@@ -61,6 +62,13 @@ def tenant_of_arguments(job: JobDefinition, arguments: Mapping[str, Any]) -> int
             argument=name,
         )
     return tenant
+
+
+def hashes_digits(job: JobDefinition) -> bool:
+    """Return whether a job's ``tenant_by`` takes "7" for a string, and not for the id 7."""
+    if job.tenant_by is None:
+        return False
+    return isinstance(_read_text("7", annotation_of(job.receiver, job.tenant_by)), HashedTenant)
 
 
 def tenant_after_edit(

@@ -159,7 +159,7 @@ def test_resume_ends_only_that_tenants_wait(db, limited, by):
     [
         ({"by": "account"}, {"tenant": 7}, "per_tenant=True"),
         ({"per_tenant": True}, {"tenant": None}, "None"),
-        ({"per_tenant": True}, {"tenant": "acme"}, "acme"),
+        ({"per_tenant": True}, {"tenant": "7"}, "tenant_number"),
         ({"per_tenant": True}, {"key": 7}, "without by"),
         ({"per_tenant": True}, {"tenant": 7, "per_period": -1}, "-1"),
         ({"per_tenant": True}, {"tenant": 7, "limit": "mailr"}, "mailer"),
