@@ -30,6 +30,7 @@ from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
 from .limit_pages import label_keys
 from .limits import resume_field, without_pause
+from .typed_keys import read_key_part
 
 _HELP: Final = gettext_lazy("Leave empty for no override. 0 pauses these jobs.")
 
@@ -81,7 +82,9 @@ class NewOverrideForm(OverrideForm):
             return stored_key(self._declaration, tenant=tenant)
         if not all(values):
             raise OperationError(_("Fill in all parts of the key, or none."))
-        key = values if len(values) > 1 else values[0]
+        typed = zip(self._declaration.by, values, strict=True)
+        parts = tuple(read_key_part(self._declaration, name, text) for name, text in typed)
+        key = parts if len(parts) > 1 else parts[0]
         return stored_key(self._declaration, tenant=tenant, key=key)
 
     def read_numbers(self) -> dict[str, int | None]:

@@ -21,6 +21,7 @@ from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_names import label_of, names_of, tenant_in
+from ...parsing.tenants import tenant_of_text
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
@@ -29,6 +30,7 @@ from ..common.lists import ListPage
 from ..common.pagers import Paged, Pager, search_text
 from ..common.timeouts import with_timeout
 from ..jobs.tables import visible_jobs
+from .limit_search import find_prefixes
 
 #: Counts of blocked jobs stop here.
 COUNT_AT_MOST: Final = 10_000
@@ -180,7 +182,10 @@ def _chart(hour: BreakerHour | None) -> Sparkline | None:
 def _search_limits(request: HttpRequest, text: str) -> Paged[LimitLine]:
     """Return the limits whose name or key starts with ``text``, or whose tenant it is."""
     names = Limit.objects.values_list("pk", flat=True) if text else ()
-    ranges = [_starting_with(text), *(_starting_with(f"{name}/{text}") for name in names)]
+    prefixes = [text, *(prefix for name in names for prefix in find_prefixes(name, text))]
+    ranges = [_starting_with(prefix) for prefix in prefixes]
+    if text:
+        ranges += _ranges_of(tenant_of_text(text))
     if (tenant := tenant_in(text)) is not None:
         ranges += _ranges_of(tenant)
     return _read_limits(request, ranges)

@@ -22,7 +22,7 @@ from django.conf import settings
 from django.utils.timezone import get_current_timezone
 
 from ... import parsing
-from ...exceptions import UndecodablePayload
+from ...exceptions import InvalidPayload, UndecodablePayload
 from ...parsing import ParseError
 from ...parsing.errors import clean_text, gettext_noop
 from .catalogs import unwrapped
@@ -69,11 +69,7 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
     """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
     if isinstance(current, Typed):
         return Typed(read_argument(function, name, text, current.data))
-    options = _options_of(annotation_of(function, name))
-    if not options:
-        parameter = read_signature(function).parameters.get(name)
-        kind = type(parameter.default if parameter and current is None else current)
-        options = _options_of(kind)
+    options = _options_of_argument(function, name, current)
     if not options or text.startswith(f'{{"{TYPED}"'):
         return _guess(text)
     if type(current) in options and len(options) > 1:
@@ -85,6 +81,36 @@ def read_argument(function: Callable[..., Any], name: str, text: str, current: A
             if text_of(value) == text:
                 return value
     return _read(text, options)
+
+
+def read_alternatives(function: Callable[..., Any], name: str, text: str) -> list[Any]:
+    """Return each value that the text of an argument could mean, or raise ParseError.
+
+    Unlike ``read_argument``, this doesn't guess. Where a string is allowed, text in double quotes
+    is one, and "007" is nothing else, because no number is written that way.
+    """
+    options = _options_of_argument(function, name) or [*_READERS, list, dict, types.NoneType]
+    if str not in options:
+        return [_read(text, options)]
+    with suppress(ParseError):
+        if text.startswith('"') and isinstance(quoted := read_json(text), str):
+            return [quoted]
+    values: list[Any] = [text]
+    for option in options:
+        with suppress(ParseError, InvalidPayload):
+            value = _read(text, [option])
+            if option is UUID or text_of(value) == text:
+                values.append(value)
+    return values
+
+
+def _options_of_argument(
+    function: Callable[..., Any], name: str, current: Any = None
+) -> list[Any]:
+    if options := _options_of(annotation_of(function, name)):
+        return options
+    parameter = read_signature(function).parameters.get(name)
+    return _options_of(type(parameter.default if parameter and current is None else current))
 
 
 def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,0 +1,58 @@
+"""Find the keys of limits that a search means. Keys are stored as JSON, after their tenant."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from django.db.models import Model, Q
+
+from ...administration.operations.limit_keys import declarations_of
+from ...conf import get_connection
+from ...definitions.gates.limits import Limit
+from ...models import ActiveJob
+from ...models.internal import JobSeat, LimitOverride, LimitUse
+from ...parsing import ParseError
+from ...schema.gate_names import LIMIT
+from ...store.gates.overrides import may_override_keys
+from ..common.timeouts import with_timeout
+from .typed_keys import read_keys
+
+#: The most keys that are taken from each table.
+_FOUND_AT_MOST: Final = 100
+
+
+def find_prefixes(name: str, text: str) -> list[str]:
+    """Return how the gates of a limit start if a part of their key starts with ``text``."""
+    declarations = declarations_of(name)
+    open_string = json.dumps(text, ensure_ascii=False).removesuffix('"')
+    starts = {text, open_string, *(key for limit in declarations for key in _keys(limit, text))}
+    prefixes = [f"{name}/{start}" for start in starts]
+    if any(len(limit.by) + limit.per_tenant > 1 for limit in declarations):
+        # No index serves this search, so its timeout must not hide the other results.
+        prefixes += with_timeout(partial(_search_later_parts, name, starts)) or []
+    return prefixes
+
+
+def _keys(limit: Limit, text: str) -> set[str]:
+    keys: set[str] = set()
+    for argument in limit.by:
+        with suppress(ParseError):
+            keys.update(read_keys(limit, argument, text))
+    return keys
+
+
+def _search_later_parts(name: str, starts: set[str]) -> list[str]:
+    """Return the gates with such a part after their tenant, or after another part."""
+    columns: dict[type[Model], str] = {ActiveJob: "held_by", JobSeat: "gate", LimitUse: "gate"}
+    if may_override_keys(get_connection()):
+        columns[LimitOverride] = "gate"
+    gates: set[str] = set()
+    for model, column in columns.items():
+        of_limit = Q((f"{column}__startswith", f"{LIMIT}{name}/"))
+        has_part = Q(*((f"{column}__contains", f",{start}") for start in starts), _connector=Q.OR)
+        found = model._default_manager.filter(of_limit, has_part).values_list(column, flat=True)
+        gates.update(found.distinct()[:_FOUND_AT_MOST])
+    return [gate.removeprefix(LIMIT) for gate in gates]

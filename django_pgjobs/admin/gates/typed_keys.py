@@ -1,0 +1,93 @@
+"""Read the key of a limit as a person types it, by the annotations of the limit's jobs."""
+
+from __future__ import annotations
+
+from types import NoneType
+from typing import Any, get_args, get_origin
+
+from django.utils.translation import gettext as _
+
+from ...definitions.arguments.attributes import COLLECTIONS, has_fields
+from ...definitions.arguments.builders import LenientBuilder
+from ...definitions.arguments.catalogs import classes_in, is_union, unwrapped
+from ...definitions.arguments.objects import without_values
+from ...definitions.arguments.payloads import decode_stored
+from ...definitions.arguments.signatures import annotation_of
+from ...definitions.arguments.typed_text import read_alternatives, read_json, read_value
+from ...definitions.definition import JobDefinition
+from ...definitions.gates.keys import encoded_argument, key_of
+from ...definitions.gates.limits import Limit
+from ...definitions.registry import registry
+from ...exceptions import InvalidPayload, OperationError
+from ...parsing import ParseError, short_repr
+from ...parsing.errors import gettext_noop
+
+
+def read_key_part(limit: Limit, name: str, text: str) -> Any:
+    """Return the value of the argument ``name``, which is in the limit's ``by``.
+
+    Raises:
+        OperationError: the text is no such value, or could be several.
+    """
+    try:
+        first, *others = read_keys(limit, name, text).values()
+    except ParseError as error:
+        raise OperationError(f"{name}: {error.translated}") from None
+    if others:
+        problem = _(
+            "%(name)s: %(text)s could be text or another type of value. Put text in double "
+            "quotes. Otherwise, annotate the parameter with one type, or use change_limit()."
+        )
+        raise OperationError(problem % {"name": name, "text": short_repr(text)})
+    return first
+
+
+def read_keys(limit: Limit, name: str, text: str) -> dict[str, Any]:
+    """Return each value that the text could mean, by its key. Raise ParseError if none."""
+    values: dict[str, Any] = {}
+    errors: list[ParseError] = []
+    for job in registry:
+        if not any(other.name == limit.name and name in other.by for other in job.limits):
+            continue
+        try:
+            values |= _read_for(job, name, text)
+        except ParseError as error:
+            errors.append(error)
+    if not values:
+        raise errors[0]
+    return values
+
+
+def _read_for(job: JobDefinition, name: str, text: str) -> dict[str, Any]:
+    annotation = annotation_of(job.receiver, name)
+    if _needs_building(annotation):
+        values = [_build(text, annotation)]
+    else:
+        values = read_alternatives(job.receiver, name, text)
+    try:
+        return {key_of({name: encoded_argument(value, name)}, [name]): value for value in values}
+    except InvalidPayload as error:
+        raise ParseError("%(cause)s", cause=error) from None
+
+
+def _needs_building(annotation: Any) -> bool:
+    """Return whether a value is an object, a tuple or a set, which are all typed as JSON."""
+    annotation = unwrapped(annotation)
+    if is_union(annotation):
+        members = [member for member in get_args(annotation) if member is not NoneType]
+        return all(map(_needs_building, members))
+    kind = get_origin(annotation) or annotation
+    return kind in (tuple, set, frozenset) or any(map(has_fields, classes_in(annotation)))
+
+
+def _build(text: str, annotation: Any) -> Any:
+    data = read_json(text)
+    try:
+        # The Limits tab shows a key with its type tags.
+        value = LenientBuilder(read_value).build(decode_stored(data), annotation)
+    except Exception as error:
+        # A class's own validators may raise anything.
+        raise ParseError("%(cause)s", cause=without_values(error)) from None
+    if not isinstance(value, (*COLLECTIONS, dict, NoneType)) and not has_fields(type(value)):
+        raise ParseError(gettext_noop("%(value)s is not a valid %(type)s."), text, type="list")
+    return value
