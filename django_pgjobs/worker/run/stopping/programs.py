@@ -29,12 +29,14 @@ from ...process_changes import once, patch
 from ...watchdog import frames_of_thread, local_of
 from ..outcomes.reporting import log_aside
 from ..stacks import is_inside
+from .halts import Halted
 from .origins import Origin, check_not_fenced, executor_processes, origins, started_by
 from .sharing import find_shared
 
 #: Names and not code objects, because Sentry replaces methods of Popen with wrappers.
 _WAITS: Final = ("Popen.wait", "Popen.communicate", "BaseProcess.join")
 _SUBMIT: Final = ProcessPoolExecutor.submit.__code__
+_INTERRUPTS: Final = (JobTimeout, Halted, SystemExit)
 
 #: In the command lines of the processes that multiprocessing starts once, for all of its users.
 _HELPERS: Final = (b"from multiprocessing.resource_tracker ", b"from multiprocessing.forkserver ")
@@ -279,7 +281,7 @@ def _with_descendants(kill: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(kill)
     def kill_all(program: Popen[Any]) -> None:
-        if (job := running_job()) and isinstance(sys.exception(), JobTimeout | SystemExit):
+        if (job := running_job()) and isinstance(sys.exception(), _INTERRUPTS):
             _kill(job, [program])
         kill(program)
 

@@ -13,6 +13,7 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.attempts import Attempt, context_of
 from django_pgjobs.worker.pools.factory import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool
+from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.programs import track_programs
 from tests.app.jobs import noop
 from tests.fix_workers import state_of, wait_until
@@ -42,7 +43,8 @@ def test_a_stop_that_arrives_during_another_does_nothing(attempt):
     assert (len(endings), stopped) == (1, [attempt])
 
 
-def test_an_interrupted_wait_for_a_program_leaves_no_orphan(attempt):
+@pytest.mark.parametrize("kind", [JobTimeout, Halted])
+def test_an_interrupted_wait_for_a_program_leaves_no_orphan(attempt, kind):
     track_programs()
 
     def handler():
@@ -52,8 +54,8 @@ def test_an_interrupted_wait_for_a_program_leaves_no_orphan(attempt):
             child = int(program.stdout.readline())
             # As in subprocess.run().
             try:
-                raise JobTimeout
-            except JobTimeout:
+                raise kind
+            except kind:
                 program.kill()
         return child
 
