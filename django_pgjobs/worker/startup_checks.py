@@ -36,6 +36,7 @@ from .outages import describe
 from .pools.pool import pools_wanted
 from .role_checks import check_roles
 from .run.outcomes.legacy_results import has_legacy_results
+from .shared_limits import warn_of_shared_limits
 from .watchdog import empty_context, run_aside
 
 logger = logging.getLogger("django_pgjobs")
@@ -82,6 +83,7 @@ class StartupChecks:
             _mention_original_defaults()
             warn_of_patches()
             warn_of_small_pools(self.options, registry)
+            warn_of_shared_limits(self.options, registry)
             _warn_of_unused_limits(self.options.pool)
         for settings in reached:
             run_aside(self._check_database, settings, within=_LONGEST_CHECK)
