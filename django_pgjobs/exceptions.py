@@ -247,7 +247,10 @@ class EventRefused(PgJobsError):
 
 
 class ResultNotStored(PgJobsError):
-    """A job is completed, but its result could not be stored. The message says why."""
+    """A job is completed, but its result could not be stored or rebuilt. The message says why."""
+
+    #: The stored data, if it no longer fits the job's return annotation.
+    data: Any = None
 
 
 class TenantKeyUnknown(PgJobsError):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 from enum import Enum, EnumType
@@ -29,6 +29,7 @@ from .catalogs import (
     item_types,
     unwrapped,
 )
+from .former_fields import FormerFields
 from .signatures import read_signature
 
 
@@ -41,9 +42,12 @@ class Builder:
 
     Workers of 0.9 read the same data, so this must give the same object. If it accepted more, a
     waiting job could become an earlier member of its union. Extend LenientBuilder instead.
+
+    Only a result has ``former`` fields, which its classes may have lost.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, former: FormerFields | None = None) -> None:
+        self._former = former
         self._hints_of: Callable[[Any], dict[str, Any]] = cache(get_type_hints)
         self._outcomes: dict[tuple[int, Any], Any] = {}
 
@@ -55,6 +59,9 @@ class Builder:
         return self._build_as(data, annotation)
 
     def _build_first(self, data: Any, members: list[Any]) -> Any:
+        if (former := self._former) is not None:
+            # After a change, the data may also fit a member that it didn't come from.
+            members = sorted(members, key=lambda member: former.lacks_class(unwrapped(member)))
         for member in members[:-1]:
             with suppress(TypeError, ValueError):
                 return self.build(data, member)
@@ -90,6 +97,9 @@ class Builder:
         return instance
 
     def _build_dataclass(self, data: dict[str, Any], kind: Any) -> Any:
+        if self._former is not None and (unknown := _unknown_keys(data, kind)):
+            _check_removed(kind, unknown, data.keys(), self._former)
+            data = {name: data[name] for name in data if name not in unknown}
         hints = self._hints_of(kind)
         inputs = {name: self.build(item, hints.get(name)) for name, item in data.items()}
         try:
@@ -106,7 +116,9 @@ class Builder:
     def _build_model(self, data: Any, kind: Any) -> Any:
         model = kind.model_validate(data, strict=False)
         if not _is_kept(data, to_data(model)):
-            raise unknown_field(kind)
+            if self._former is None:
+                raise unknown_field(kind)
+            _check_used(data, model, self._former)
         return model
 
 
@@ -116,8 +128,13 @@ class LenientBuilder(Builder):
     ``read`` converts a value whose annotation has no class, such as text for a Decimal.
     """
 
-    def __init__(self, read: Callable[[Any, Any], Any] = lambda data, annotation: data) -> None:
-        super().__init__()
+    def __init__(
+        self,
+        read: Callable[[Any, Any], Any] = lambda data, annotation: data,
+        *,
+        former: FormerFields | None = None,
+    ) -> None:
+        super().__init__(former=former)
         self._hints_of = cache(hints_of)
         self._read = read
 
@@ -170,7 +187,7 @@ class LenientBuilder(Builder):
 
     def _build_model(self, data: Any, kind: Any) -> Any:
         model = kind.model_validate(data, strict=False, **by_name_option(kind))
-        _check_used(data, model)
+        _check_used(data, model, self._former)
         return model
 
 
@@ -219,22 +236,43 @@ def _is_kept(stored: Any, rebuilt: Any) -> bool:
     return True
 
 
-def _check_used(data: Any, built: Any) -> None:
+def _unknown_keys(data: dict[str, Any], kind: Any) -> set[str]:
+    """Return the keys that a dataclass has neither a field nor a parameter for."""
+    if not (unknown := data.keys() - input_fields(kind).keys()):
+        return unknown
+    parameters = read_signature(kind).parameters
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
+        return set()
+    return unknown - parameters.keys()
+
+
+def _check_removed(
+    kind: Any, unknown: set[str], supplied: Container[str], former: FormerFields | None
+) -> None:
+    """Raise Misfit unless the ``unknown`` keys are fields that a result's class has lost."""
+    lacking = {stored_name(kind, name) for name in input_fields(kind) if name not in supplied}
+    if former is None or not former.ignore(kind, unknown, lacking):
+        raise unknown_field(kind)
+
+
+def _check_used(data: Any, built: Any, former: FormerFields | None) -> None:
     """Like ``_is_kept``, for data that may use a field's name or any of its aliases."""
     kind = type(built)
     if is_root_model(kind):
-        _check_used(data, built.root)
+        _check_used(data, built.root, former)
     elif isinstance(data, dict) and (is_model(kind) or is_dataclass(kind)):
         used = _used_inputs(built)
-        for key, item in data.items():
-            if key not in used:
-                raise unknown_field(kind)
-            _check_used(item, used[key])
+        if unknown := data.keys() - used.keys():
+            _check_removed(kind, unknown, used if is_model(kind) else data, former)
+        for key in data.keys() - unknown:
+            _check_used(data[key], used[key], former)
     elif isinstance(data, dict) and isinstance(built, dict):
-        _check_used(list(data.values()), list(built.values()))
+        # A TypedDict may reorder its keys, and a dict may convert them.
+        keys = built if built.keys() <= data.keys() else data
+        _check_used([data[key] for key in keys], list(built.values()), former)
     elif isinstance(data, list | tuple) and isinstance(built, list | tuple):
-        for pair in zip(data, built, strict=False):
-            _check_used(*pair)
+        for item, copy in zip(data, built, strict=False):
+            _check_used(item, copy, former)
 
 
 def _used_inputs(instance: Any) -> dict[str, Any]:

@@ -132,7 +132,7 @@ def aliases_of(info: Any) -> list[str]:
 
 
 def catalog_of(annotation: Any) -> Catalog:
-    roots = tuple(_types_in(annotation, []))
+    roots = tuple(_types_in(annotation))
     catalog = _cached_catalog(roots)
     # A module that was still being imported may have defined the missing name since.
     return catalog if catalog.is_complete else _read_catalog(roots)
@@ -152,7 +152,7 @@ def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
             continue
         hints = hints_of(kind)
         for name in field_names(kind) if has_fields(kind) else hints:
-            types = list(_types_in(hints.get(name), []))
+            types = list(_types_in(hints.get(name)))
             waiting += types
             catalog.names.add(name)
             if is_model(kind):
@@ -165,18 +165,40 @@ def _read_catalog(roots: tuple[Any, ...]) -> Catalog:
 _cached_catalog: Final = lru_cache(1024)(_read_catalog)
 
 
-def _types_in(annotation: Any, enclosing: list[Any]) -> Iterator[Any]:
+def _parts_in(annotation: Any, enclosing: list[Any]) -> Iterator[Any]:
+    """Yield an annotation and all that it is made of, but not the fields of its classes."""
     annotation = unwrapped(annotation)
     # An alias may refer to itself.
     if annotation in enclosing:
         return
-    kind = get_origin(annotation) or annotation
-    if isinstance(kind, Enum):
-        yield type(kind)
-    elif isinstance(kind, type) and not is_union(annotation):
-        yield kind
+    yield annotation
     for part in get_args(annotation):
-        yield from _types_in(part, [*enclosing, annotation])
+        yield from _parts_in(part, [*enclosing, annotation])
+
+
+def _types_in(annotation: Any) -> Iterator[Any]:
+    for part in _parts_in(annotation, []):
+        kind = get_origin(part) or part
+        if isinstance(kind, Enum):
+            yield type(kind)
+        elif isinstance(kind, type) and not is_union(part):
+            yield kind
+
+
+def has_alternatives(annotation: Any) -> bool:
+    """Return whether an annotation leads to a union of an object and anything but None."""
+    annotations = [annotation]
+    for kind in catalog_of(annotation).classes.values():
+        if has_fields(kind) or is_typed_dict(kind):
+            annotations += hints_of(kind).values()
+    return any(_is_choice(part) for whole in annotations for part in _parts_in(whole, []))
+
+
+def _is_choice(annotation: Any) -> bool:
+    members = [part for part in get_args(annotation) if part is not NoneType]
+    if not is_union(annotation) or len(members) == 1:
+        return False
+    return any(map(has_fields, catalog_of(annotation).classes.values()))
 
 
 def _problems_of(owner: Any, name: str, types: list[Any]) -> Iterator[str]:

@@ -7,6 +7,7 @@ the data and compares their state. If the data isn't enough, it is stored with *
 - ``@patches``: the attributes to set afterward. See ``patches``.
 - ``@snapshot``: the whole value, if it can't be built at all. See ``snapshots``.
 - ``@fingerprint``: an addition to its keys, if an unequal object may have the same data.
+- ``@fields``: the fields that a result's classes had. See ``former_fields``.
 
 Without ``EXACT_TYPES``, an argument whose data gives an equal object gets its other attributes
 from its constructor in the worker. A generated key looks just like a temporary path or a session's
@@ -24,11 +25,12 @@ from typing import Any, Final
 from ...conf import get_settings
 from ...exceptions import InvalidPayload
 from .attributes import ABSENT, find_change, is_equal, is_plain, members_in, to_data
-from .builders import Builder, LenientBuilder, Misfit
+from .builders import Builder, LenientBuilder, Misfit, unknown_field
 from .catalogs import Catalog, catalog_of, classes_in, lacks_objects, name_of
 from .codec import FINGERPRINT, MAX_DEPTH, Typed, from_json, to_json
+from .former_fields import FormerFields, fields_to_note
 from .patches import Comparison, adds_attributes, apply_patches, carry_patches, without_derived
-from .payloads import reject_huge
+from .payloads import encode_result, reject_huge
 from .signatures import annotation_of
 from .snapshots import Snapshots, fingerprint
 from .typed_text import read_value
@@ -41,10 +43,12 @@ __all__ = [
     "own_state",
     "rebuild",
     "rebuild_input",
+    "rebuild_members",
     "report_inexact",
     "to_data",
     "to_storable",
     "warn_of_inexact",
+    "with_fields",
     "without_patches",
     "without_values",
 ]
@@ -54,6 +58,7 @@ logger: Final = logging.getLogger("django_pgjobs")
 _LENIENT: Final = "@lenient"
 _PATCHES: Final = "@patches"
 _SNAPSHOT: Final = "@snapshot"
+_FIELDS: Final = "@fields"
 #: The data comes from a person or from ``upcast``, so its scalars may still be text.
 _ENTERED: Final = "@entered"
 #: The data was edited, and the former notes don't apply to it.
@@ -97,7 +102,7 @@ def _to_typed(
     function: Callable[..., Any], name: str, value: Any, catalog: Catalog, *, is_result: bool
 ) -> Typed:
     annotation = annotation_of(function, name)
-    stored = to_json(Typed(to_data(value)), (name,))
+    stored = _encode_data(name, value, is_result=is_result)
     built, notes = _build_copy(name, value, stored, annotation)
     arrives_equal = is_equal(built, value)
     is_tolerated = arrives_equal and not get_settings().exact_types
@@ -127,6 +132,14 @@ def _to_typed(
         raise _invalid(name, problem)
     warn_of_inexact(function, name, problem)
     return closest or Typed(data, notes)
+
+
+def _encode_data(name: str, value: Any, *, is_result: bool) -> Any:
+    typed = Typed(to_data(value))
+    if is_result:
+        # Refuse a result that is too large now, because building its copy costs far more.
+        encode_result(typed, max_bytes=get_settings().max_payload_bytes)
+    return to_json(typed, (name,))
 
 
 def _locate_change(sent: Any, arrived: Any) -> str | None:
@@ -161,6 +174,14 @@ def _ways_to_store(
     if comparison.compare(value, built, []):
         yield {_PATCHES: comparison.patches} if comparison.patches else {}
     yield {_SNAPSHOT: snapshots.take(value)}
+
+
+def with_fields(function: Callable[..., Any], name: str, value: Any, typed: Typed) -> Typed:
+    """Note the fields of a result's classes, unless its data or its snapshot shows them."""
+    if _SNAPSHOT in typed.notes:
+        return typed
+    noted = fields_to_note(value, annotation_of(function, name))
+    return Typed(typed.data, typed.notes | {_FIELDS: noted}) if noted else typed
 
 
 def without_patches(function: Callable[..., Any], name: str, value: Any, reason: str) -> Any:
@@ -211,13 +232,22 @@ def edited(function: Callable[..., Any], name: str, data: Any, former: Any = Non
     return Typed(data, kept)
 
 
-def rebuild(function: Callable[..., Any], name: str, value: Any) -> Any:
+def rebuild(
+    function: Callable[..., Any], name: str, value: Any, *, is_result: bool = False
+) -> Any:
     """Reverse :func:`to_storable`. An untagged value is never converted, so a dict stays one.
 
     Raises:
         InvalidPayload: the data doesn't fit. The message has no part of the data.
     """
-    return _rebuild_or_explain(function, name, value, _describe)
+    return _rebuild_or_explain(function, name, value, _describe, is_result=is_result)
+
+
+def rebuild_members(function: Callable[..., Any], name: str, plain: Any) -> Any:
+    """Like ``rebuild``, for a value whose enum members were stored as their plain values."""
+    # Only the LenientBuilder looks into an alias or a TypedDict.
+    notes = {} if classes_in(annotation_of(function, name)) else {_LENIENT: True}
+    return rebuild(function, name, Typed(plain, notes))
 
 
 def rebuild_input(function: Callable[..., Any], name: str, value: Any) -> Any:
@@ -230,35 +260,41 @@ def _rebuild_or_explain(
     name: str,
     value: Any,
     explain: Callable[[Exception, Catalog], str],
+    *,
+    is_result: bool = False,
 ) -> Any:
     if not isinstance(value, Typed):
         return value
     problem = "the parameter is missing, or its class is not imported at run time."
     if (annotation := annotation_of(function, name)) is not None:
         try:
-            return _rebuild(value, annotation)
+            return _rebuild(value, annotation, is_result=is_result)
         except Exception as error:
             problem = explain(error, catalog_of(annotation))
     # Outside the except block, so that no traceback has the original error.
     raise _invalid(name, f"cannot be rebuilt: {problem}")
 
 
-def _rebuild(typed: Typed, annotation: Any) -> Any:
+def _rebuild(typed: Typed, annotation: Any, *, is_result: bool = False) -> Any:
     notes = typed.notes
+    former = FormerFields(notes.get(_FIELDS), annotation) if is_result else None
     if not notes or not (catalog := catalog_of(annotation)).has_objects:
-        return Builder().build(typed.data, annotation)
+        return Builder(former=former).build(typed.data, annotation)
     if _LOST in notes:
         raise Misfit(
             "its data was changed, but the object has state that the data lacks. "
             "Enqueue a new job, or return the object itself from upcast."
         )
+    snapshots = Snapshots(catalog, is_result=is_result)
     if _SNAPSHOT in notes:
-        return Snapshots(catalog).restore(notes[_SNAPSHOT])
-    builder = LenientBuilder() if _LENIENT in notes else Builder()
+        return snapshots.restore(notes[_SNAPSHOT])
+    builder = LenientBuilder(former=former) if _LENIENT in notes else Builder(former=former)
     if _ENTERED in notes:
         builder = LenientBuilder(read_value)
     built = builder.build(typed.data, annotation)
-    apply_patches(built, notes.get(_PATCHES, []), Snapshots(catalog))
+    if former is not None and (kind := former.find_renamed_extra(built)) is not None:
+        raise unknown_field(kind)
+    apply_patches(built, notes.get(_PATCHES, []), snapshots, former.removed if former else ())
     return built
 
 

@@ -10,6 +10,7 @@ A patch belongs to one model or dataclass in an argument, and has these entries:
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from enum import Enum
 from typing import Any, Final
@@ -166,27 +167,36 @@ class _Paths:
         return value
 
 
-def apply_patches(built: Any, patches: list[Patch], snapshots: Snapshots) -> None:
-    """Put the recorded state back, or raise Misfit."""
+def apply_patches(
+    built: Any, patches: list[Patch], snapshots: Snapshots, removed: Collection[str] = ()
+) -> None:
+    """Put the recorded state back, except that of ``removed`` fields, or raise Misfit."""
     paths = _Paths(built)
     for patch in patches:
         instance = paths.find(patch[_AT])
         if not has_fields(type(instance)):
-            if _OWN in patch:
+            if _OWN in patch and not any(step in removed for step in patch[_AT]):
                 raise Misfit("an object with stored attributes is no longer there.")
             continue
         state = state_of(instance)
-        for name, snapshot in patch.get(_DERIVED, {}).items():
-            # The class may have lost the attribute, or its enum the member.
-            with suppress(Misfit, ValueError):
-                item = snapshots.restore(snapshot)
-                if name in state and find_change(item, state[name]) is not None:
-                    set_attribute(instance, name, item)
+        _restore_derived(instance, state, patch, snapshots)
         for name, snapshot in patch.get(_OWN, {}).items():
-            set_attribute(instance, name, snapshots.restore(snapshot))
+            if name in state or name not in removed:
+                set_attribute(instance, name, snapshots.restore(snapshot))
         forget_caches(instance)
         if is_model(type(instance)):
             instance.model_fields_set.difference_update(patch.get(_UNSET, ()))
+
+
+def _restore_derived(
+    instance: Any, state: dict[str, Any], patch: Patch, snapshots: Snapshots
+) -> None:
+    for name, snapshot in patch.get(_DERIVED, {}).items():
+        # The class may have lost the attribute, or its enum the member.
+        with suppress(Misfit, ValueError):
+            item = snapshots.restore(snapshot)
+            if name in state and find_change(item, state[name]) is not None:
+                set_attribute(instance, name, item)
 
 
 def adds_attributes(patch: Patch) -> bool:

@@ -46,9 +46,13 @@ _BUILT_IN: Final[dict[str, Any]] = {
 
 
 class Snapshots:
-    """Takes and restores the snapshots of one argument, of at most ``budget`` values in all."""
+    """Takes and restores the snapshots of one argument, of at most ``budget`` values in all.
 
-    def __init__(self, catalog: Catalog, budget: int = 0) -> None:
+    Those of a result may have fields that were removed since. See ``former_fields``.
+    """
+
+    def __init__(self, catalog: Catalog, budget: int = 0, *, is_result: bool = False) -> None:
+        self._is_result = is_result
         self._classes = catalog.classes
         self._budget = budget
 
@@ -110,10 +114,12 @@ class Snapshots:
             return type(snapshot)(map(self.restore, snapshot))
         if type(snapshot) is not dict:
             return snapshot
+        if _CLASS not in snapshot:
+            return {key: self.restore(item) for key, item in snapshot.items()}
+        kind = self._find_class(snapshot[_CLASS])
+        if self._is_result and has_fields(kind):
+            snapshot = _without_removed(kind, snapshot)
         parts = {key: self.restore(item) for key, item in snapshot.items()}
-        if _CLASS not in parts:
-            return parts
-        kind = self._find_class(parts[_CLASS])
         if has_fields(kind):
             return _restore_object(kind, parts)
         if isinstance(kind, EnumType) or parts[_CLASS] in _BUILT_IN:
@@ -133,6 +139,17 @@ class Snapshots:
 
 def _without_module(name: str) -> str:
     return name.partition(":")[2]
+
+
+def _without_removed(kind: Any, snapshot: dict[str, Any]) -> dict[str, Any]:
+    """Drop the fields that a class has lost, unless it has also gained one."""
+    content = snapshot.get(_CONTENT, {})
+    names = field_names(kind)
+    if not content.keys() > set(names):
+        return snapshot
+    removed = content.keys() - names
+    given = [name for name in snapshot.get(_GIVEN, ()) if name not in removed]
+    return snapshot | {_CONTENT: {name: content[name] for name in names}, _GIVEN: given}
 
 
 def _restore_object(kind: Any, parts: dict[str, Any]) -> Any:

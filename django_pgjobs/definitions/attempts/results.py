@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import json
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
+from ...adapters.pickles import unpickled_with_defaults
 from ...conf import get_connection, get_settings
 from ...exceptions import InvalidPayload, ResultNotStored
 from ...store.execute import JobId
 from ...store.gates.dependencies import EndedParent, read_parents
-from ..arguments.codec import Typed
 from ..arguments.payloads import decode_stored, unkept_reason
 from ..registry import registry
 from .sealing import RESULT
@@ -20,11 +20,13 @@ from .typed_results import decode_typed, is_typed, rebuild_returned, with_member
 logger = logging.getLogger("django_pgjobs")
 
 
+@unpickled_with_defaults
 @dataclass(frozen=True, slots=True)
 class Misfit:
     """Stands for a result that no longer fits its class, until the project asks for it."""
 
     reason: str
+    data: Any = field(default=None, repr=False)
 
 
 def has_exact_outcomes() -> bool:
@@ -52,34 +54,43 @@ def decode_result(job_id: int, stored: Any) -> Any:
 
 def load_result(job_id: int, stored: Any, job_name: str) -> Any:
     """Like ``decode_result``, but rebuild objects, which runs validators. May return a Misfit."""
-    unsealed = RESULT.unseal(job_id, stored)
+    return load_unsealed(job_id, RESULT.unseal(job_id, stored), job_name)
+
+
+def load_unsealed(job_id: int, unsealed: Any, job_name: str) -> Any:
+    """Like ``load_result``, for a result that is already decrypted."""
     if is_typed(unsealed):
-        return _rebuild(job_id, job_name, decode_typed(unsealed))
+        return _rebuild(job_id, job_name, unsealed)
     data = decode_stored(unsealed)
     if data is not None and get_settings().exact_types and (job := registry.find(job_name)):
         return with_members(job.function, data)
     return data
 
 
-def _rebuild(job_id: int, job_name: str, typed: Typed) -> Any:
+def _rebuild(job_id: int, job_name: str, unsealed: Any) -> Any:
+    typed = decode_typed(unsealed)
     if (definition := registry.find(job_name)) is None:
         return typed.data
     try:
         return rebuild_returned(definition.function, typed)
     except InvalidPayload as error:
+        # Again, because a validator may have changed it.
+        data = decode_typed(unsealed).data
         if has_exact_outcomes():
-            return Misfit(str(error))
+            return Misfit(str(error), data)
         logger.warning("%s It is read as plain data: id=%s name=%s", error, job_id, job_name)
-        return typed.data
+        return data
 
 
 def check_fits(job_id: int, loaded: Any) -> Any:
     """Return the result of ``load_result``, or raise ResultNotStored if it is a Misfit."""
     if isinstance(loaded, Misfit):
-        raise ResultNotStored(
+        error = ResultNotStored(
             f"Job {job_id} is completed, but what it stored no longer fits its return "
-            f"annotation. {loaded.reason}"
+            f"annotation, so read this exception's data attribute. {loaded.reason}"
         )
+        error.data = loaded.data
+        raise error
     return loaded
 
 
@@ -96,8 +107,8 @@ class _ParentWithoutResult(EndedParent):
 
     def __init__(self, job_id: JobId, name: str, reason: str) -> None:
         fields = {"id": job_id, "name": name, "status": "completed", "error": None}
-        for field, value in {**fields, "_arguments": (job_id, name, reason)}.items():
-            object.__setattr__(self, field, value)
+        for attribute, value in {**fields, "_arguments": (job_id, name, reason)}.items():
+            object.__setattr__(self, attribute, value)
 
     @property
     def result(self) -> Any:
@@ -119,9 +130,18 @@ class _ParentWithoutResult(EndedParent):
 
 
 class _ParentWithMisfit(_ParentWithoutResult):
+    _data: Any
+
+    def __init__(self, job_id: JobId, name: str, reason: str, data: Any = None) -> None:
+        super().__init__(job_id, name, reason)
+        object.__setattr__(self, "_data", data)
+
     @property
     def result(self) -> Any:
-        check_fits(self.id, Misfit(self._arguments[-1]))
+        check_fits(self.id, Misfit(self._arguments[-1], self._data))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (*self._arguments, self._data)
 
 
 def decode_parent(
@@ -132,7 +152,7 @@ def decode_parent(
         return _ParentWithoutResult(job_id, name, reason)
     result = load_result(job_id, stored, name)
     if isinstance(result, Misfit):
-        return _ParentWithMisfit(job_id, name, result.reason)
+        return _ParentWithMisfit(job_id, name, result.reason, result.data)
     return EndedParent(job_id, name, status, result, error)
 
 

@@ -23,8 +23,10 @@ from django.db import connections, transaction
 
 from ...conf import get_settings
 from ...exceptions import InvalidPayload, PayloadTooLarge
+from ..arguments.attributes import has_fields
+from ..arguments.catalogs import catalog_of
 from ..arguments.codec import PAIRS, TYPED, UNKEPT, Typed, split_tag, to_json
-from ..arguments.objects import classes_in, rebuild, to_storable
+from ..arguments.objects import classes_in, rebuild, rebuild_members, to_storable, with_fields
 from ..arguments.old_workers import unguard_result
 from ..arguments.payloads import decode_stored, encode, encode_result
 from ..arguments.signatures import annotation_of, read_signature
@@ -37,8 +39,9 @@ _NOTES: Final = "$notes"
 
 
 def returned_classes(handler: Handler) -> list[Any]:
-    """Return the models, dataclasses and enums that a handler's return annotation names."""
-    return classes_in(annotation_of(_receiver_of(handler), _NAME))
+    """Return the models, dataclasses and enums that a handler's return annotation leads to."""
+    kinds = catalog_of(annotation_of(_receiver_of(handler), _NAME)).classes.values()
+    return [kind for kind in kinds if has_fields(kind) or isinstance(kind, EnumType)]
 
 
 def encode_returned(handler: Handler | None, result: Any) -> str:
@@ -49,10 +52,18 @@ def encode_returned(handler: Handler | None, result: Any) -> str:
     except InvalidPayload as error:
         if handler is None or isinstance(error, PayloadTooLarge):
             raise
+        receiver = _receiver_of(handler)
         with _named_result(), _savepoints():
-            typed = to_storable(_receiver_of(handler), _NAME, result, is_result=True)
+            typed = to_storable(receiver, _NAME, result, is_result=True)
         if not isinstance(typed, Typed):
             raise
+    # A result near the size limit is better stored without this note than not at all.
+    with suppress(PayloadTooLarge):
+        return _encode_typed(with_fields(receiver, _NAME, result, typed), max_bytes)
+    return _encode_typed(typed, max_bytes)
+
+
+def _encode_typed(typed: Typed, max_bytes: int) -> str:
     encoded = json.loads(encode_result(Typed(_boxed(typed)), max_bytes=max_bytes))[TYPED]
     return encode({UNKEPT: {UNKEPT: _retagged(encoded, PAIRS, UNKEPT)}})
 
@@ -84,14 +95,16 @@ def rebuild_returned(handler: Handler, typed: Typed) -> Any:
     if not returned_classes(handler):
         return typed.data
     with _named_result():
-        return rebuild(_receiver_of(handler), _NAME, typed)
+        return rebuild(_receiver_of(handler), _NAME, typed, is_result=True)
 
 
 def with_members(handler: Handler, plain: Any) -> Any:
     """Restore the members of choices in a result. They are stored as their plain values."""
-    if all(isinstance(kind, EnumType) for kind in returned_classes(handler)):
+    receiver = _receiver_of(handler)
+    kinds = classes_in(annotation_of(receiver, _NAME)) or returned_classes(handler)
+    if kinds and all(isinstance(kind, EnumType) for kind in kinds):
         with suppress(InvalidPayload):
-            if (rebuilt := rebuild_returned(handler, Typed(plain))) == plain:
+            if (rebuilt := rebuild_members(receiver, _NAME, plain)) == plain:
                 return rebuilt
     return plain
 

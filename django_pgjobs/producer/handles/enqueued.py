@@ -20,7 +20,7 @@ from django.db import connections
 from ...adapters.pickles import pickled_from
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress
-from ...definitions.attempts.results import check_fits, read_result
+from ...definitions.attempts.results import check_fits
 from ...definitions.tenancy.keys import key_of_tenant
 from ...exceptions import JobNotFound
 from ...parsing import Duration, ParseError, parse_id, short_repr
@@ -33,7 +33,7 @@ from ...store.gates.batches import count_batch
 from ...store.gates.dependencies import BatchProgress
 from ..guards.mistakes import sync_only
 from .following import BaseEnqueuedJob
-from .job_states import JobState, read_state, read_states
+from .job_states import JobState, read_state, read_states, try_with_result, with_result
 from .messages import send_message
 from .polling import check_may_wait, deadline_after
 from .step_states import StepState, read_step_states
@@ -140,9 +140,8 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             ResultNotStored: it could not be stored or rebuilt, and ``EXACT_OUTCOMES`` is on.
             EncryptionKeyMissing: it is encrypted with a key that this process doesn't have.
         """
-        state = self._read_details()
-        if state.unreadable:
-            return read_result(self.id, state.unreadable, state.name)
+        state = with_result(self.id, self._read_details())
+        self._remember(state)
         return check_fits(self.id, state.result)
 
     @property
@@ -163,6 +162,7 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
     async def arefresh(self) -> None:
         """Reload the job from async code, so that its attributes can be read there."""
         await sync_to_async(self.refresh, thread_sensitive=True)()
+        await self._aload_result()
 
     @sync_only("asteps")
     def steps(self) -> dict[str, StepState]:
@@ -203,12 +203,11 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
 
     async def async_wait(self, timeout: Duration) -> bool:
         """Wait as ``wait`` does, without blocking the event loop."""
-        poll = sync_to_async(self._poll, thread_sensitive=True)
         for pause in _pauses(timeout):
-            if await poll():
+            if await self._apoll():
                 return True
             await sleep(pause)
-        return await poll()
+        return await self._apoll()
 
     @sync_only("acancel")
     def cancel(self, *, reason: str = "", user: Actor = None, children: bool = False) -> bool:
@@ -289,6 +288,17 @@ class EnqueuedJob(_StateCache, BaseEnqueuedJob):
             check_may_wait(self.id, self._read().database)
         return self.is_finished
 
+    async def _apoll(self) -> bool:
+        is_finished = await sync_to_async(self._poll, thread_sensitive=True)()
+        await self._aload_result()
+        return is_finished
+
+    async def _aload_result(self) -> None:
+        """Rebuild the result now, because reading the attribute would block the event loop."""
+        state = getattr(self, "_state", None)
+        if state is not None and state.unreadable:
+            self._remember(await sync_to_async(try_with_result)(self.id, state))
+
 
 def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
     """Return the handle that an enqueue of ``job`` returns."""
@@ -310,7 +320,9 @@ def get_job(job_id: int | str) -> EnqueuedJob:
 
 async def aget_job(job_id: int | str) -> EnqueuedJob:
     """Call ``get_job`` from async code."""
-    return await sync_to_async(get_job, thread_sensitive=True)(job_id)
+    job = await sync_to_async(get_job, thread_sensitive=True)(job_id)
+    await job._aload_result()  # noqa: SLF001
+    return job
 
 
 @sync_only("aget_jobs")
@@ -335,7 +347,10 @@ def get_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:
 
 async def aget_jobs(job_ids: Iterable[int | str | None]) -> dict[int, EnqueuedJob]:
     """Call ``get_jobs`` from async code."""
-    return await sync_to_async(get_jobs, thread_sensitive=True)(job_ids)
+    jobs = await sync_to_async(get_jobs, thread_sensitive=True)(job_ids)
+    for job in jobs.values():
+        await job._aload_result()  # noqa: SLF001
+    return jobs
 
 
 def _parse_job_id(job_id: Any) -> int:

@@ -5,8 +5,13 @@ Models are imported late, because they aren't loaded yet when this module is imp
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from asyncio import get_running_loop
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from contextvars import copy_context
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final
 
 from django.db import connections
@@ -16,8 +21,14 @@ from django.db.models.fields.json import KT
 from ...adapters.pickles import pickled_from, unpickled_with_defaults
 from ...conf import get_settings
 from ...definitions.attempts.progress import JobProgress, progress_of
-from ...definitions.attempts.results import check_stored, load_result, missing_reason
-from ...definitions.attempts.sealing import UNREADABLE
+from ...definitions.attempts.results import (
+    check_stored,
+    load_result,
+    load_unsealed,
+    missing_reason,
+)
+from ...definitions.attempts.sealing import RESULT, UNREADABLE
+from ...definitions.attempts.typed_results import is_typed
 from ...exceptions import ResultNotStored
 from ...parsing.tenants import TENANT_KEY
 from ...shards import ask_for_many
@@ -44,6 +55,7 @@ class JobState:
     progress: JobProgress | None = None
     result: Any = None
     error: str | None = None
+    #: The stored result, in place of ``result``, if reading it raises or has to rebuild objects.
     unreadable: Any = None
     tenant_key: str | None = None
 
@@ -119,10 +131,44 @@ def _state_of(job: Any, error: str | None, *, has_details: bool) -> JobState:
     stored = getattr(job, "result", None)
     progress = progress_of(getattr(job, "progress", None))
     state = replace(state, has_details=True, progress=progress, error=error)
-    try:
+    # Only reading the result raises or rebuilds it, so the status needs no key and no validator.
+    with suppress(ResultNotStored, *UNREADABLE):
         check_stored(job.id, missing_reason(stored))
-        # Rebuild it now, because async code reads the attribute in its event loop.
-        return replace(state, result=load_result(job.id, stored, job.job_name))
-    except (ResultNotStored, *UNREADABLE):
-        # Only reading the result raises, so the status needs no key.
-        return replace(state, unreadable=stored)
+        unsealed = RESULT.unseal(job.id, stored)
+        if not is_typed(unsealed):
+            return replace(state, result=load_unsealed(job.id, unsealed, job.job_name))
+    return replace(state, unreadable=stored)
+
+
+def with_result(job_id: int, state: JobState) -> JobState:
+    """Rebuild the objects that a job has returned, or raise why its result is unreadable."""
+    if not state.unreadable:
+        return state
+    check_stored(job_id, missing_reason(state.unreadable))
+    result = _outside_event_loop(partial(load_result, job_id, state.unreadable, state.name))
+    return replace(state, result=result, unreadable=None)
+
+
+def try_with_result(job_id: int, state: JobState) -> JobState:
+    """Like ``with_result``, but leave an error for when the result is read."""
+    with suppress(ResultNotStored, *UNREADABLE):
+        return with_result(job_id, state)
+    return state
+
+
+def _outside_event_loop(load: Callable[[], Any]) -> Any:
+    """Let validators query, even if async code has got its handle from a sync function."""
+    if not _has_event_loop():
+        return load()
+    with ThreadPoolExecutor(1) as thread:
+        loaded = thread.submit(copy_context().run, load)
+        thread.submit(connections.close_all)
+    return loaded.result()
+
+
+def _has_event_loop() -> bool:
+    try:
+        get_running_loop()
+    except RuntimeError:
+        return False
+    return True

@@ -7,7 +7,6 @@ import pickle
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from enum import Enum
 from io import StringIO
 from typing import Annotated, Any
 from uuid import uuid4
@@ -16,7 +15,6 @@ import pydantic
 import pytest
 from django.core.management import call_command
 from django.db import connection
-from django.db.models import TextChoices
 
 from django_pgjobs import enqueue_batch, get_job, get_jobs, operations
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -26,23 +24,12 @@ from django_pgjobs.exceptions import ResultNotStored
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.gates.dependencies import keep_parents
 from django_pgjobs.testing import advance, run_jobs
+from tests.definitions.attempts.returned import DATA, LINE, Line, Plan, Size, finished, returning
 from tests.factories import server_now
 
+__all__ = ["returning"]
+
 pytestmark = pytest.mark.django_db
-
-
-class Size(Enum):
-    LARGE = "large"
-
-
-class Plan(TextChoices):
-    FREE = "free"
-
-
-@dataclass
-class Line:
-    name: str
-    size: Size
 
 
 class Invoice(pydantic.BaseModel):
@@ -50,30 +37,7 @@ class Invoice(pydantic.BaseModel):
 
 
 Email = pydantic.RootModel[str]
-LINE = Line("ann@example.com", Size.LARGE)
 DAY = date(2026, 1, 1)
-DATA = {"name": "ann@example.com", "size": "large"}
-
-
-@pytest.fixture
-def returning(declare):
-    """Declare the job again with another return annotation, as a deploy does."""
-
-    def returning(annotation, value=None, **options):
-        def handler():
-            return value
-
-        handler.__annotations__ = {"return": annotation}
-        registry._definitions.pop("tests.returning", None)
-        return declare(name="tests.returning", **options)(handler)
-
-    return returning
-
-
-def finished(job):
-    handle = job.enqueue()
-    run_jobs()
-    return handle
 
 
 @pytest.mark.quick

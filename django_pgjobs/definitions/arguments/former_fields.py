@@ -1,0 +1,100 @@
+"""Tell a field that was removed from a result's class from one that was renamed.
+
+A result is kept for months, and has no ``upcast``. So a stored field that its class lacks is
+ignored, unless the class also has a new field, which may be the same one under another name.
+The same rule lets an old process read a result with an added field.
+
+The data alone can't always show what is new: a model leaves out the fields that have their
+defaults or adds extra ones, and a union's data doesn't name its class. Such a result notes the
+fields of its classes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Any
+
+from .attributes import COLLECTIONS, field_names, has_fields, inputs_of, is_model, stored_name
+from .catalogs import catalog_of, has_alternatives
+
+
+class FormerFields:
+    """The fields that the classes of one result had when it was stored."""
+
+    def __init__(self, noted: dict[str, list[str]] | None, annotation: Any) -> None:
+        self._noted = noted
+        self._annotation = annotation
+        #: The fields that were ignored so far.
+        self.removed: set[str] = set()
+
+    def lacks_class(self, kind: Any) -> bool:
+        """Return whether this is a class of which the result is known to have no instance."""
+        if self._noted is None or not isinstance(kind, type):
+            return False
+        return has_fields(kind) and kind.__name__ not in self._noted
+
+    def ignore(self, kind: Any, unknown: set[str], lacking: set[str]) -> bool:
+        """Ignore an object's ``unknown`` keys and return True, if they were removed fields.
+
+        ``lacking`` has the fields of today's class that the data has no value for.
+        """
+        if self._noted is None:
+            # The data of one member of a union could pass for a smaller member.
+            is_removed = not lacking and not self._has_alternatives
+        else:
+            is_removed = unknown | lacking <= set(self._noted.get(kind.__name__, ()))
+        if is_removed:
+            self.removed.update(unknown)
+        return is_removed
+
+    def find_renamed_extra(self, built: Any) -> Any:
+        """Return the class of a model that has taken a renamed field for an extra one, if any."""
+        kinds = catalog_of(self._annotation).classes.values()
+        if self._noted is None or not any(map(_allows_extras, kinds)):
+            return None
+        for instance, _ in _objects_in(built):
+            kind = type(instance)
+            former = set(self._noted.get(kind.__name__, ()))
+            if _allows_extras(kind) and former & instance.model_extra.keys():
+                unset = kind.model_fields.keys() - instance.model_fields_set
+                if any(stored_name(kind, name) not in former for name in unset):
+                    return kind
+        return None
+
+    @cached_property
+    def _has_alternatives(self) -> bool:
+        return has_alternatives(self._annotation)
+
+
+def fields_to_note(value: Any, annotation: Any) -> dict[str, list[str]]:
+    """Return the fields of a result's classes by their names, or nothing if its data shows all."""
+    kinds: dict[Any, None] = {}
+    is_ambiguous = has_alternatives(annotation)
+    for instance, inputs in _objects_in(value):
+        kind = type(instance)
+        kinds[kind] = None
+        if _allows_extras(kind) or (is_model(kind) and kind.model_fields.keys() - inputs.keys()):
+            is_ambiguous = True
+    if not is_ambiguous:
+        return {}
+    noted: dict[str, list[str]] = {}
+    for kind in kinds:
+        names = [stored_name(kind, name) for name in field_names(kind)]
+        noted.setdefault(kind.__name__, []).extend(names)
+    return noted
+
+
+def _allows_extras(kind: Any) -> bool:
+    return is_model(kind) and bool(kind.model_config.get("extra") == "allow")
+
+
+def _objects_in(value: Any) -> Iterator[tuple[Any, dict[str, Any]]]:
+    """Yield the models and dataclasses in a value, each with the fields that its data has."""
+    if has_fields(type(value)):
+        inputs = inputs_of(value)
+        yield value, inputs
+        value = inputs
+    if type(value) in (dict, *COLLECTIONS):
+        for item in value.values() if type(value) is dict else value:
+            yield from _objects_in(item)
