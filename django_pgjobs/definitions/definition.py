@@ -26,6 +26,7 @@ from .arguments.signatures import (
     context_parameter_of,
     flatten,
     keywords_of,
+    positionals_of,
     read_signature,
 )
 from .attempts.lifecycle import Lifecycle
@@ -125,6 +126,7 @@ class JobDefinition:
     key_policy: KeyPolicy | None = dataclasses.field(init=False, repr=False)
     _takes_default_timeout: bool = dataclasses.field(init=False, repr=False)
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
+    _positionals: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
 
     #: Whether it stands for a task of another framework. Its arguments may then be as large as
@@ -165,6 +167,7 @@ class JobDefinition:
         _reject(self, hook_argument_problems(self))
         object.__setattr__(self, "_defaults", self._key_defaults())
         object.__setattr__(self, "_keywords", keywords_of(signature))
+        object.__setattr__(self, "_positionals", positionals_of(signature))
         object.__setattr__(self, "context_parameter", context_parameter)
         object.__setattr__(self, "is_async", inspect.iscoroutinefunction(self.function))
 
@@ -310,7 +313,9 @@ class JobDefinition:
         return None
 
     def _bound(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
-        # Fast path: binding is slow, and unnecessary when all arguments are passed by keyword.
+        # Fast path: binding is slow, and unnecessary if all arguments are passed in the same way.
+        if self._positionals is not None and not kwargs and len(args) == len(self._positionals):
+            return dict(zip(self._positionals, args, strict=True))
         if self._keywords is not None and not args:
             if tuple(kwargs) == self._keywords:
                 return kwargs.copy()

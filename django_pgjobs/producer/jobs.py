@@ -44,7 +44,7 @@ from .handles.enqueued import Batch, EnqueuedJob, get_job
 from .keys.origins import noting_async_caller
 from .keys.throttle import RESERVED
 from .keys.unique import as_callback, is_throttled
-from .options import EnqueueOptions, EnqueueValues, option_for
+from .options import NO_OPTIONS, EnqueueOptions, EnqueueValues, option_for
 from .pipeline import run_pipeline
 from .routing import on_common_shard
 from .tenants import choose_tenant, with_tenant_of
@@ -126,7 +126,10 @@ class JobRequest(Generic[P]):
 
     async def afind(self, /, **key: Any) -> EnqueuedJob | None:
         """Call ``find`` from async code."""
-        return await sync_to_async(find_unique)(self.definition, self.options, key)
+        job = await sync_to_async(find_unique)(self.definition, self.options, key)
+        if job is not None:
+            await job._aload_result()  # noqa: SLF001
+        return job
 
     def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         try:
@@ -146,7 +149,7 @@ class Job(JobRequest[P], Generic[P, R]):
     """A declared job. Calling it calls the function."""
 
     def __init__(self, definition: JobDefinition) -> None:
-        super().__init__(definition, EnqueueOptions())
+        super().__init__(definition, NO_OPTIONS)
         # Without the function's attributes: one called enqueue or options would hide ours.
         update_wrapper(self, definition.function, updated=())
         if definition.is_async:
@@ -203,7 +206,7 @@ def enqueue(
         InvalidOption: an option is unknown or has an invalid value.
         InvalidPayload: the arguments don't match the handler, or cannot be stored.
     """
-    request: JobRequest[...] = JobRequest(registry.get(name), EnqueueOptions().changed(**options))
+    request: JobRequest[...] = JobRequest(registry.get(name), NO_OPTIONS.changed(**options))
     return request.enqueue(**arguments_by_name(name, arguments))
 
 
@@ -212,7 +215,7 @@ def enqueue_copy(
 ) -> EnqueuedJob:
     """Like ``enqueue``, for a copy of a job's ``stored`` arguments, which may have been edited."""
     definition = registry.get(name)
-    checked = EnqueueOptions().changed(**options)
+    checked = NO_OPTIONS.changed(**options)
     bound = definition.bind_again(arguments_by_name(name, arguments), stored)
     return enqueue_one(new_job(definition, checked, bound))
 

@@ -108,6 +108,12 @@ def keywords_of(signature: inspect.Signature) -> tuple[str, ...] | None:
     return tuple(signature.parameters) if {p.kind for p in parameters} <= by_name else None
 
 
+def positionals_of(signature: inspect.Signature) -> tuple[str, ...] | None:
+    """Return the parameter names if all of them can be passed by position."""
+    parameters = signature.parameters.values()
+    return tuple(signature.parameters) if all(p.kind in _POSITIONAL for p in parameters) else None
+
+
 def flatten(bound: inspect.BoundArguments) -> dict[str, Any]:
     """Return bound arguments by name, with ``**kwargs`` merged in."""
     arguments = dict(bound.arguments)
