@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from datetime import datetime, timedelta, tzinfo
 from traceback import walk_stack
+from types import EllipsisType
 from typing import (
     Any,
     Concatenate,
@@ -125,7 +126,7 @@ def job(
     encrypt: bool | str | Iterable[str] | None = None,
     redact: str | Iterable[str] = (),
     large_payload: bool = False,
-    cron: str = ...,
+    cron: str | None = ...,
     every: timedelta | float | str | None = None,
     start_at: datetime | str | None = None,
     timezone: str | tzinfo | None = None,
@@ -192,7 +193,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         redact: the names of arguments that the admin and ``pgjobs_show`` don't display.
         large_payload: accept arguments up to ``PGJOBS["MAX_STORED_PAYLOAD_BYTES"]`` at an enqueue,
             and keep them in the job's row.
-        cron: run it on a schedule, such as ``"0 6 * * *"``.
+        cron: run it on a schedule, such as ``"0 6 * * *"``. None declares no schedule.
         every: run it at this interval instead. The options below require ``cron`` or ``every``.
         start_at: the first run of ``every``. Without it, runs are counted from January 1, 1970.
         timezone: the schedule's time zone, such as ``"Europe/Berlin"``. Defaults to the project's.
@@ -216,7 +217,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
 def schedule(
     job: Job[..., Any],
     *,
-    cron: str | None = None,
+    cron: str | EllipsisType | None = ...,
     name: str | None = None,
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
@@ -228,7 +229,8 @@ def schedule(
 
     Args:
         job: a function decorated with ``@job``.
-        cron: five fields, or six with the seconds last, or a shortcut such as ``@daily``.
+        cron: five fields, or six with the seconds last, or a shortcut such as ``@daily``. None
+            declares no schedule, unless you pass ``every``.
         name: unique among a tenant's schedules. Defaults to the job's name.
         arguments: the handler's arguments, by name.
         **options: the other fields of :class:`ScheduleOptions`: every (in place of ``cron``),
@@ -241,8 +243,10 @@ def schedule(
     """
     if not isinstance(job, Job):
         raise InvalidSchedule(f"schedule() takes a function decorated with @job, not {job!r}.")
-    declare_schedule(job.definition, name=name, arguments=arguments, cron=cron, **options)
-    if apps.ready and not _is_importing():
+    if cron is not ...:
+        options["cron"] = cron
+    made = declare_schedule(job.definition, name=name, arguments=arguments, **options)
+    if made is not None and apps.ready and not _is_importing():
         logger.warning(
             "schedule() was called at run time, so the schedule %r is not stored and won't fire. "
             "Call django_pgjobs.operations.put_schedule(), or declare it in a jobs module.",
@@ -315,8 +319,8 @@ def declare_schedule(
     name: str | None = None,
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
-) -> Schedule:
-    """Register a schedule for a job. The arguments are those of ``schedule()``.
+) -> Schedule | None:
+    """Register a schedule for a job, unless None has turned it off. See ``schedule()``.
 
     Raises:
         InvalidSchedule: it is invalid, or another schedule has the same name.
@@ -326,6 +330,8 @@ def declare_schedule(
         if option not in known:
             raise InvalidSchedule(f"A schedule has no option {option!r}. {suggest(option, known)}")
     if options.get("cron") is None and options.get("every") is None:
+        if "cron" in options or "every" in options:
+            return None
         raise InvalidSchedule(
             f"A schedule of {definition.name} needs cron, such as cron='0 6 * * *', or every, "
             "such as every=timedelta(minutes=90)."

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from io import StringIO
 
 import pytest
+from django.core.management import call_command
 
 from django_pgjobs import job, schedule
+from django_pgjobs.commands import schedule_command
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidHandler, InvalidSchedule
+from django_pgjobs.models import CronSchedule
 
 pytestmark = pytest.mark.quick
 
@@ -92,7 +96,7 @@ def test_two_schedules_need_two_names():
         ({"jitter": "1:30"}, "jitter.*1:30"),
         ({"jitter": timedelta(days=2)}, "jitter .* 24 hours.*days=2"),
         ({"expires": "soon"}, "expires.*soon"),
-        ({"tenant": "acme"}, "tenant .* 63 .*'acme'"),
+        ({"tenant": "7"}, "tenant .* 63 .*'7'"),
         ({"queue": "a b"}, "queue .* 63 .*'a b'"),
         ({"priority": 10**6}, "priority .* 32767.* 1000000"),
         ({"max_attempts": 0}, r"max_attempts .* 10000\b.* 0\b"),
@@ -111,6 +115,47 @@ def test_an_invalid_option_is_rejected_at_import(options, pattern):
 def test_schedule_options_require_cron():
     with pytest.raises(InvalidSchedule, match="needs cron, such as cron='0 6"):
         job(name="shop.report", timezone="UTC")(report)
+
+
+@pytest.mark.parametrize("timing", ["cron", "every"])
+def test_none_declares_no_schedule(timing, caplog):
+    options = {timing: None, "timezone": "Europe/Berlin", "overlap": "skip", "jitter": 5}
+
+    made = job(name="shop.report", **options)(report)
+    schedule(made, name="long", arguments={"kind": "long"}, **options)
+    command = schedule_command("clearsessions", **options)
+
+    assert registry.schedules == []
+    assert registry.get(made.name) is made.definition
+    assert registry.get(command.name) is command.definition
+    assert not caplog.records
+
+
+def test_none_leaves_the_other_timing_alone():
+    made = job(name="shop.report", cron=None, every=HOUR)(report)
+    schedule(made, name="daily", cron="@daily", every=None)
+
+    assert {one.name for one in registry.schedules} == {"shop.report", "daily"}
+
+
+@pytest.mark.parametrize("options", [{}, {"cron": ""}, {"cron": None, "time_zone": "UTC"}])
+def test_a_forgotten_timing_or_a_typo_is_still_rejected(options):
+    made = job(name="shop.report")(report)
+
+    with pytest.raises(InvalidSchedule):
+        schedule(made, **options)
+
+
+@pytest.mark.django_db
+def test_syncing_stops_a_schedule_that_has_become_none():
+    for cron in ("@daily", None):
+        registry._definitions.clear()
+        registry._schedules.clear()
+        job(name="shop.report", cron=cron)(report)
+        call_command("pgjobs_schedules", "--sync", stdout=StringIO())
+
+        is_removed = CronSchedule.objects.get(name="shop.report").removed_at is not None
+        assert is_removed is (cron is None)
 
 
 def test_a_job_that_needs_arguments_needs_a_schedule_that_has_them():
