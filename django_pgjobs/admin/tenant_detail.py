@@ -19,7 +19,8 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import is_own, tenants_of
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob, CronSchedule, Limit, Quota, TenantConfig
-from ..observability.tenant_names import names_of, tenant_in
+from ..observability.tenant_keys import names_or_keys
+from ..observability.tenant_names import label_of, tenant_in
 from ..states import EVENT_JOBS, JobStatus
 from .common.base import LinkedAdmin, may_see_payloads
 from .common.links import admin_url
@@ -29,7 +30,7 @@ from .gates.limit_pages import COUNT_AT_MOST, read_limits_of
 from .jobs.columns import COLUMNS, RETRY_COLUMNS, Column
 from .jobs.facts import read_facts
 from .jobs.filters import JobFilter
-from .jobs.list_page import TITLES, read_page_in_time, rows_of
+from .jobs.list_page import TITLES, offers_retry, read_page_in_time, rows_of
 from .jobs.lists import FAILED_BEFORE
 from .jobs.paging import Page, read_page
 from .jobs.tables import visible_jobs, visible_rows
@@ -52,6 +53,7 @@ class Section:
     found: Page | None
     columns: tuple[Column, ...]
     rows: list[Any]
+    offers_retry: bool
     next_url: str = ""
 
 
@@ -64,51 +66,67 @@ def show_tenant(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         return HttpResponseRedirect(admin_url(request, "tenantconfig"))
     if not is_own(request.user, tenant):
         raise Http404
-    name = names_of([tenant]).get(tenant)
+    names = names_or_keys([tenant], shows_payloads=may_see_payloads(request))
     return page.render(
         request,
         "pgjobs/tenant.html",
-        title=f"{name} ({tenant})" if name else _("Tenant %(id)s") % {"id": tenant},
+        title=_title(tenant, names),
         tenant=tenant,
-        sections=list(_read_jobs(page, request, tenant)),
+        sections=list(_read_jobs(page, request, tenant, names)),
         **_read_schedules(page, request, tenant),
         **_read_limits(page, request, tenant),
     )
 
 
-def _read_jobs(page: LinkedAdmin, request: HttpRequest, tenant: int) -> Iterator[Section]:
+def title_of(request: HttpRequest, tenant: int) -> str:
+    """Return the title of a page about one tenant."""
+    return _title(tenant, names_or_keys([tenant], shows_payloads=may_see_payloads(request)))
+
+
+def _title(tenant: int, names: dict[int, str]) -> str:
+    return label_of(tenant, names) if names else _("Tenant %(id)s") % {"id": tenant}
+
+
+def _read_jobs(
+    page: LinkedAdmin, request: HttpRequest, tenant: int, names: dict[int, str]
+) -> Iterator[Section]:
     jobs = visible_jobs(page.admin_site, request)
     if not jobs:
         return
     shows = may_see_payloads(request)
     url = partial(admin_url, request, next(iter(jobs))._meta.model_name, tenant=tenant)
     own = JobFilter({"tenant_id": tenant}, shows_payloads=shows)
+    section_of = partial(_section_of, request, names=names)
     if CompletedJob in jobs:
         dead = JobStatus.DEAD
         found = read_page_in_time(jobs, dead, own, None, _SHOWN)
-        yield _section_of(request, TITLES[dead], url(status=dead), found, dead)
+        yield section_of(TITLES[dead], url(status=dead), found, dead)
     if ActiveJob in jobs:
         found = read_page_in_time(jobs, FAILED_BEFORE, own, request.GET.get("after"), _SHOWN)
-        section = _section_of(request, TITLES[JobStatus.FAILED], "", found, JobStatus.FAILED)
+        section = section_of(TITLES[JobStatus.FAILED], "", found, JobStatus.FAILED)
         if found and found.next:
             query = urlencode(request.GET.dict() | {"after": found.next})
             section = replace(section, next_url=f"?{query}")
         yield section
     found = read_page_in_time(jobs, None, own, None, _SHOWN)
-    yield _section_of(request, _("Recent jobs"), url(), found, None)
+    yield section_of(_("Recent jobs"), url(), found, None)
     # Most tenants have no events, so a full scan would usually be in vain.
     events = JobFilter(own.columns | {"job_name__in": EVENT_JOBS}, shows_payloads=shows)
     found = with_timeout(
         lambda: read_page(jobs, None, events, position=None, size=_SHOWN, is_short=True)
     )
     if get_settings().outbox or (found and found.jobs):
-        yield _section_of(
-            request, _("Events and webhooks"), url(q="django_pgjobs.outbox"), found, None
-        )
+        yield section_of(_("Events and webhooks"), url(q="django_pgjobs.outbox"), found, None)
 
 
 def _section_of(
-    request: HttpRequest, title: str, url: str, found: Page | None, status: JobStatus | None
+    request: HttpRequest,
+    title: str,
+    url: str,
+    found: Page | None,
+    status: JobStatus | None,
+    *,
+    names: dict[int, str],
 ) -> Section:
     jobs = found.jobs if found else []
     shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
@@ -117,8 +135,9 @@ def _section_of(
     read = partial(
         read_facts, jobs, shows_payloads=shows, is_limited=is_limited, have_failed=have_failed
     )
-    rows = rows_of(request, jobs, columns, with_timeout(read)) if jobs else []
-    return Section(title, url, found, columns, rows)
+    facts = with_timeout(read) if jobs else None
+    rows = rows_of(request, jobs, columns, facts and replace(facts, tenant_names=names))
+    return Section(title, url, found, columns, rows, offers_retry(request, jobs))
 
 
 def _read_schedules(page: LinkedAdmin, request: HttpRequest, tenant: int) -> dict[str, Any]:

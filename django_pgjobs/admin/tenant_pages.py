@@ -11,8 +11,9 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import tenants_of
 from ..conf import get_connection, get_settings
 from ..observability.durations import age_of
-from ..observability.tenant_names import names_of
+from ..observability.tenant_keys import names_or_keys
 from ..store.monitoring.lists import PENDING_AT_MOST, TENANTS_AT_MOST, TenantRow, list_tenants
+from .common.base import may_see_payloads
 from .common.links import admin_url
 from .common.lists import ListPage
 from .common.pagers import Paged, Pager
@@ -46,13 +47,14 @@ def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         page.get_queryset(request).exclude(pk__in=busy).order_by("pk")
     )
     lines = [_line_of(request, row) for row in rows or ()]
+    shown = [*busy, *(row.pk for row in others)]
     has_next = bool(rows and rows[0].tenants > pager.skipped + len(rows))
     return {
         "heading": _("Tenants with jobs"),
         "tenants": None if rows is None else Paged(lines, pager, has_next=has_next),
         "count": rows[0].tenants if rows else 0,
         "others": others,
-        "tenant_names": names_of([*busy, *(row.pk for row in others)]),
+        "tenant_names": names_or_keys(shown, shows_payloads=may_see_payloads(request)),
         "may_change": page.has_change_permission(request),
         "may_add": page.has_add_permission(request),
         "counted": PENDING_AT_MOST,

@@ -17,9 +17,11 @@ from django.utils.translation import gettext as _
 from ..administration.access.tenants import is_own, tenants_of
 from ..conf import get_settings
 from ..observability import tenant_names
-from ..observability.tenant_names import SEARCHED_AT_MOST, find_named, names_of, tenant_in
+from ..observability.tenant_keys import names_or_keys
+from ..observability.tenant_names import SEARCHED_AT_MOST, find_named, tenant_in
+from ..observability.typed_tenants import find_string_tenant
 from ..shards import shard_of_tenant
-from .common.base import BIGINT, LinkedAdmin
+from .common.base import BIGINT, LinkedAdmin, may_see_payloads
 from .common.pagers import search_text
 from .common.shards import ask_available_shards, shard_down_message, with_shard
 from .common.tabs import tenant_url
@@ -41,6 +43,8 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         found, end = _search(request, text, BIGINT.start if after is None else after)
     if after is None and (by_id := tenant_in(text)) is not None and is_own(request.user, by_id):
         found = list(dict.fromkeys([by_id, *found]))
+    if after is None and (by_key := find_string_tenant(text, tenants_of(request.user))):
+        found = list(dict.fromkeys([*found, by_key]))
     urls = {one: with_shard(tenant_url(request, one), shard_of_tenant(one)) for one in found}
     if text and len(found) == 1 and after is None and end is None:
         return HttpResponseRedirect(urls[found[0]])
@@ -50,7 +54,7 @@ def show_matches(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         title=_("Search tenants") if text else _("All tenants"),
         text=text,
         rows=list(urls.items()),
-        tenant_names=names_of(found),
+        tenant_names=names_or_keys(found, shows_payloads=may_see_payloads(request)),
         end=end,
         is_full=len(found) >= _PAGE,
         lacks_names=lacks_names,

@@ -35,6 +35,7 @@ _AT_ONCE: Final = 125
 
 _BIGINT: Final = range(-(2**63), 2**63)
 _ID: Final = re.compile(rf"(?:(?:tenant|customer)[:= ] *)?#?(-?[0-9]{{1,19}}|{UUID_TEXT})", re.I)
+_HASH: Final = re.compile(r"(?<!--tenant )(?<![\w=:#])[1-9][0-9]{12,18}\b")
 
 #: Straightens apostrophes and quotation marks, and drops combining accents.
 _PLAIN: Final = str.maketrans(
@@ -97,6 +98,15 @@ def label_of(tenant: int, names: dict[int, str] | None = None) -> str:
     if not (name := Truncator(" ".join(names.get(tenant, "").split())).chars(80)):
         return str(tenant)
     return name if may_be_hash(abs(tenant)) else f"{name} ({tenant})"
+
+
+def with_labels(text: str, names: dict[int, str]) -> str:
+    """Replace hashed ids in a text, such as a gate's name, but not in a command to be copied."""
+
+    def label(number: re.Match[str]) -> str:
+        return label_of(int(number[0]), names)
+
+    return _HASH.sub(label, text)
 
 
 def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:

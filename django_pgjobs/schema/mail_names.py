@@ -6,3 +6,4 @@ from typing import Final
 
 EMAIL_JOB: Final = "django_pgjobs.mail.send_email"
 BULK_EMAIL_JOB: Final = "django_pgjobs.mail.send_bulk_email"
+EMAIL_JOBS: Final = (EMAIL_JOB, BULK_EMAIL_JOB)

@@ -81,6 +81,7 @@ BUDGETS = {
     "confirm cancel by name": Budget(1_000_100, scanned=1_000_000),
     "progress": Budget(10),
     "health": Budget(0),
+    "pages": Budget(0),
     "log": Budget(1_300),
     "list": Budget(500, ALL),
     "form": Budget(500, ALL),

@@ -36,12 +36,14 @@ class Mutant(NamedTuple):
 ARGUMENTS = "administration/access/test_tenant_arguments.py::test_"
 BULK = "admin/confirmations/test_bulk.py::test_"
 DIRECT = "admin/confirmations/test_direct_actions.py::test_"
+HOLDS = "admin/overview/test_holds.py::test_"
 NAMES = "admin/job_names/test_pages.py::test_"
 PAUSES = "admin/overview/test_pause_notices.py::test_"
 TRENDS = "admin/job_names/test_trends.py::test_"
 STEPS = "admin/steps/test_timeline.py::test_"
 TENANT = "admin/test_tenant_page.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
+TOTALS = "admin/overview/test_totals.py::test_"
 
 MUTANTS = {
     "values of steps without the permission to view payloads": Mutant(
@@ -163,6 +165,30 @@ MUTANTS = {
         "not page.has_module_permission(request)",
         "False",
         "admin/common/test_home_page.py::test_a_user_without_our_permissions_gets_neither_link_nor_count",
+    ),
+    "totals of finished jobs without the permission to view them": Mutant(
+        "admin/overview/totals.py",
+        "is_finished and not sees_finished",
+        "False",
+        TOTALS + "totals_need_the_permission_of_their_list",
+    ),
+    "totals of all tenants for a user who is limited to some": Mutant(
+        "admin/overview/page.py",
+        '"queues": sees_all and ',
+        '"queues": ',
+        TOTALS + "totals_need_the_permission_of_their_list",
+    ),
+    "a tenant's string key without the permission to view payloads": Mutant(
+        "observability/tenant_keys.py",
+        "(key and shows_payloads)",
+        "key",
+        "admin/test_tenant_keys.py::test_a_string_key_needs_the_permission_to_view_payloads",
+    ),
+    "a row's retry button without the permission to redrive": Mutant(
+        "admin/jobs/list_page.py",
+        " or not REDRIVE.is_allowed(request):",
+        ":",
+        "admin/jobs/test_rows.py::test_the_retry_button_needs_the_permission_to_redrive",
     ),
     "more jobs than were confirmed": Mutant(
         "admin/confirmations/bulk.py",
@@ -349,6 +375,60 @@ MUTANTS = {
         ", tenant_id=job.tenant_id",
         "",
         TENANT + "a_job_links_to_its_schedule",
+    ),
+    "paused queues and job names without the permission": Mutant(
+        "admin/overview/holds.py",
+        'if may(request.user, "django_pgjobs.view_activejob"):',
+        "if True:",
+        HOLDS + "each_part_of_a_hold_needs_its_permission",
+    ),
+    "holds on limits and tenants without the permission": Mutant(
+        "admin/overview/holds.py",
+        " if _may_view(request, hold)",
+        "",
+        HOLDS + "each_part_of_a_hold_needs_its_permission",
+    ),
+    "a hold's reason without the permission to view the audit log": Mutant(
+        "admin/overview/holds.py",
+        'if not may(request.user, "django_pgjobs.view_auditentry"):',
+        "if False:",
+        HOLDS + "each_part_of_a_hold_needs_its_permission",
+    ),
+    "the cap of another tenant": Mutant(
+        "admin/tenant_caps.py",
+        " or not is_own(request.user, tenant_id)",
+        "",
+        HOLDS + "a_user_of_one_tenant_can_change_only_its_cap",
+    ),
+    "a first cap without the permission to add it": Mutant(
+        "admin/tenant_caps.py",
+        "if config is None and not may(request.user, ADD_TENANT):",
+        "if False:",
+        HOLDS + "a_tenants_first_cap_needs_the_permission_to_add_its_settings",
+    ),
+    "the page of a cap without its permission": Mutant(
+        "admin/tenant_caps.py",
+        "permission=CHANGE_TENANT",
+        'permission="django_pgjobs.view_tenantconfig"',
+        HOLDS + "a_viewer_can_change_no_hold",
+    ),
+    "the cap of a tenant that is being moved": Mutant(
+        "administration/operations/tenant_caps.py",
+        "if tenant_id in list_held_tenants(connection):",
+        "if False:",
+        HOLDS + "the_hold_of_a_move_is_not_the_operators_to_lift",
+    ),
+    "a remedy's button without its permissions": Mutant(
+        "admin/overview/fixes.py",
+        "if not all(may(",
+        "if not any(may(",
+        "admin/overview/test_remedies.py::test_a_button_needs_the_permissions_of_its_page",
+    ),
+    "a lock's holder for a user of one tenant": Mutant(
+        "observability/jobs/lock_waits.py",
+        "if is_limited:",
+        "if False:",
+        "observability/status/test_lock_waits.py::test_a_limited_user_sees_no_session",
     ),
 }
 

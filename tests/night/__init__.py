@@ -76,7 +76,7 @@ class Night:
         pending = self.jobs["pending"]
         pages = {
             "overview": "",
-            "overview pages": "?pages",
+            "pages": "?pages",
             "queue": "queueconfig/email/change/",
             "jobs": "activejob/",
             **{f"jobs {status}": f"activejob/?status={status}" for status in self.jobs},

@@ -7,14 +7,17 @@ from typing import Any, Final
 
 import django
 from django import template
+from django.utils.translation import gettext as _
 
 from ...administration.access.actors import shown
 from ...observability.durations import duration
 from ...observability.jobs.holds import reason_of
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import label_of
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
+from .base import may_see_payloads
 from .links import admin_url, url_of_overview, without_dead_links
 from .shards import shard_links
 from .tabs import tabs_of, tenant_url
@@ -43,10 +46,11 @@ register.simple_tag(tenant_url, name="pgjobs_tenant_url")
 _OVERVIEW: Final = "pgjobs_overview"
 
 
-@register.simple_tag
-def pgjobs_tenant_names(rows: Any, attribute: str) -> dict[int, str]:
-    """Return the names of the tenants of all rows, for the ``tenant_label`` filter."""
-    return names_of(map(attrgetter(attribute), rows or ()))
+@register.simple_tag(takes_context=True)
+def pgjobs_tenant_names(context: template.Context, rows: Any, attribute: str) -> dict[int, str]:
+    """Return the names or keys of the tenants of all rows, for the ``tenant_label`` filter."""
+    tenants = map(attrgetter(attribute), rows or ())
+    return names_or_keys(tenants, shows_payloads=may_see_payloads(context["request"]))
 
 
 @register.filter
@@ -94,6 +98,8 @@ def pgjobs_overview(context: template.Context) -> dict[str, Any]:
 @register.simple_tag(takes_context=True)
 def pgjobs_overview_title(context: template.Context) -> str:
     """Return the title of the overview, such as "5 problems"."""
+    if "pages" in context["request"].GET:
+        return _("All pages")
     return str(_overview_of(context)["title"])
 
 

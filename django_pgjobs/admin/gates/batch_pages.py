@@ -19,7 +19,8 @@ from ...administration.operations import CANCEL_JOB, REDRIVE_JOB
 from ...conf import get_connection
 from ...models import ActiveJob, JobBatch
 from ...observability.durations import duration
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import label_of
 from ...states import JobStatus
 from ...store.monitoring.lists import (
     BatchRow,
@@ -28,7 +29,7 @@ from ...store.monitoring.lists import (
     list_batches,
     list_steps,
 )
-from ..common.base import BIGINT
+from ..common.base import BIGINT, may_see_payloads
 from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 from ..common.links import id_in
 from ..common.lists import ListPage
@@ -168,7 +169,7 @@ def read_list(request: HttpRequest) -> dict[str, Any]:
     read = _read_finished if are_finished else _read_open
     batches, older = with_timeout(lambda: read(last)) or (None, None)
     return {
-        "batches": batches and _with_tenants(batches),
+        "batches": batches and _with_tenants(request, batches),
         "older": older,
         "are_finished": are_finished,
         **_permissions(request),
@@ -187,15 +188,16 @@ def show_batch(page: ListPage, request: HttpRequest, object_id: str) -> HttpResp
         request,
         "pgjobs/batch.html",
         title=str(batch),
-        line=line and _with_tenants([line])[0],
+        line=line and _with_tenants(request, [line])[0],
         steps=steps,
         graph=draw_steps(steps) if steps else None,
         **_permissions(request),
     )
 
 
-def _with_tenants(lines: Sequence[BatchLine]) -> list[BatchLine]:
-    names = names_of(line.row.tenants[0] for line in lines if line.row.tenants)
+def _with_tenants(request: HttpRequest, lines: Sequence[BatchLine]) -> list[BatchLine]:
+    tenants = [line.row.tenants[0] for line in lines if line.row.tenants]
+    names = names_or_keys(tenants, shows_payloads=may_see_payloads(request))
     return [
         replace(line, tenant=label_of(line.row.tenants[0], names)) if line.row.tenants else line
         for line in lines

@@ -28,7 +28,9 @@ from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.findings import grouped
 from ...observability.durations import duration
 from ...observability.jobs.steps import describe_wait
+from ...observability.tenant_names import with_labels
 from ...schema.gate_names import gate_label
+from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS, JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
@@ -87,11 +89,20 @@ def preview(payload: Any, job_name: str = "") -> str:
     if shown.keys() == {"envelope", "body"} and (call := read_call(shown)):
         text = summarize(without_secrets(call))
     else:
-        text = " ".join(
-            f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
-            for name, value in mask_arguments(job_name, shown).items()
-        )
+        text = _format_arguments(job_name, mask_arguments(job_name, shown), hidden)
     return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
+
+
+def _format_arguments(job_name: str, arguments: dict[str, Any], hidden: set[str]) -> str:
+    """Format each argument with its name, except that an email is known by its recipients."""
+    if job_name in EMAIL_JOBS and "recipients" in arguments:
+        if isinstance(recipients := arguments["recipients"], list):
+            return ", ".join(map(str, recipients))
+        arguments = {"recipients": recipients}
+    return " ".join(
+        f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
+        for name, value in arguments.items()
+    )
 
 
 def _literal(value: Any) -> str:
@@ -188,6 +199,10 @@ def _obstacle(job: ActiveJob, facts: Facts) -> str:
     return facts.obstacles.get(job.pk, "")
 
 
+def _gate(job: ActiveJob, facts: Facts) -> str:
+    return with_labels(gate_label(job.held_by), facts.tenant_names)
+
+
 def _starts_in(job: ActiveJob, facts: Facts) -> str:
     start = facts.waits[job.pk].deadline if job.pk in facts.waits else job.scheduled_at
     return distance(start) if start else "–"
@@ -232,7 +247,7 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
         case JobStatus.PENDING:
             return _obstacle(job, facts)
         case JobStatus.BLOCKED:
-            return _("by %(gate)s") % {"gate": gate_label(job.held_by)}
+            return _("by %(gate)s") % {"gate": _gate(job, facts)}
     text = _("retries in %(time)s") if job.status == JobStatus.FAILED else _("starts in %(time)s")
     wait = facts.waits.get(job.pk)
     return describe_wait(wait) if wait else text % {"time": duration(job.scheduled_at - facts.now)}
@@ -289,7 +304,7 @@ COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
         Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _RIGHT),
     ),
     JobStatus.BLOCKED: (
-        Column(gettext_lazy("Blocked by"), lambda job, facts: gate_label(job.held_by)),
+        Column(gettext_lazy("Blocked by"), _gate),
         _ATTEMPTS,
         _ENQUEUED,
     ),

@@ -31,13 +31,14 @@ from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...observability.diagnosis import diagnose_row
+from ...observability.jobs.lock_waits import explain_lock_wait
 from ...observability.jobs.obstacles import attempts_of
 from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import find_wait
 from ...observability.jobs.tracebacks import Frame, count_frames, own_frames
-from ...observability.tenant_names import names_of
+from ...observability.tenant_keys import names_of_jobs
 from ...states import EXPECTED, FINAL, JobStatus
-from ...store.monitoring.jobs import UsualTime, find_query
+from ...store.monitoring.jobs import UsualTime, find_lock_holder, find_query
 from ...store.monitoring.server import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import admin_url, id_in
@@ -147,6 +148,9 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     is_waiting = status not in FINAL and not is_running
     diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
+    if is_running:
+        holder = find_lock_holder(connection, job.pk)
+        reasons = explain_lock_wait(job.pk, holder, is_limited=tenants is not None)
     if (
         is_running
         and workers_with_liveness().filter(pk=job.locked_by, is_unresponsive=True).exists()
@@ -175,7 +179,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         crumb=str(job.pk),
         parents=[(TITLES[state], _list_of(request, job, status=state.value))],
         job=job,
-        tenant_names=names_of([job.tenant_id]),
+        tenant_names=names_of_jobs([job], shows_payloads=shows),
         headline=headline_of_wait(job, wait)
         if wait
         else headline_of(job, attempts, usual, reasons, shows_payloads=shows),

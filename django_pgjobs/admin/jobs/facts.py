@@ -49,6 +49,7 @@ class Facts:
         waits: The step that a suspended job is waiting in, by job id.
         unresponsive: The ids of workers that have missed two heartbeats.
         queues: The queues that have settings, or for a limited user those of the page's jobs.
+        tenant_names: The names or keys of the jobs' tenants, by id.
     """
 
     now: datetime
@@ -60,6 +61,7 @@ class Facts:
     waits: Mapping[int, JobStep] = field(default_factory=dict)
     unresponsive: frozenset[str] = frozenset()
     queues: Sequence[str] = ()
+    tenant_names: dict[int, str] = field(default_factory=dict)
 
 
 def read_facts(

@@ -12,6 +12,7 @@ from django.core.exceptions import PermissionDenied
 from django.db import models
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
+from django.urls import NoReverseMatch
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
@@ -19,7 +20,7 @@ from django.utils.translation import gettext_lazy, ngettext
 from ...administration.access.tenants import tenants_of
 from ...models.steps import JobStep
 from ...observability.jobs.steps import find_waits
-from ...observability.tenant_names import names_of
+from ...observability.tenant_keys import names_of_jobs
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
@@ -296,14 +297,30 @@ def rows_of(
     ]
 
 
+def offers_retry(request: HttpRequest, jobs: list[Any]) -> bool:
+    """Return whether a table of jobs gets a column with a retry button for each dead one."""
+    dead = next((job for job in jobs if job.status == JobStatus.DEAD), None)
+    if dead is None or not REDRIVE.is_allowed(request):
+        return False
+    try:
+        admin_url(request, "completedjob", "act-redrive", dead.pk)
+    except NoReverseMatch:
+        # A project's subclass may leave out a page.
+        return False
+    return True
+
+
 def _context_of(
     request: HttpRequest, found: Page, status: State | None, facts: Facts | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
+    names = names_of_jobs(found.jobs, shows_payloads=may_see_payloads(request))
+    facts = facts and replace(facts, tenant_names=names)
     return {
         "columns": COLUMNS[status],
         "rows": rows_of(request, found.jobs, COLUMNS[status], facts),
-        "tenant_names": names_of(job.tenant_id for job in found.jobs),
+        "tenant_names": names,
+        "offers_retry": offers_retry(request, found.jobs),
         "next": _query(request, after=found.next) if found.next else None,
         "is_cut": found.is_cut,
         "first": _query(request) if "after" in request.GET else None,

@@ -10,6 +10,7 @@ from django.db import models
 from django.db.models import Case, F, Func, IntegerField, When
 
 from ...models import ActiveJob, CompletedJob
+from ...schema.mail_names import EMAIL_JOBS
 from ...states import EVENT_JOBS
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
 from .filters import JobFilter
@@ -126,9 +127,11 @@ def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QueryS
         return jobs
     size = Func(F("payload"), function="pg_column_size", output_field=IntegerField())
     without_data = Func(F("payload"), template="%(expressions)s - 'data'")
+    without_content = Func(F("payload"), template="%(expressions)s - 'content'")
     small = Case(
         When(payload_size__lt=_LARGE, then=F("payload")),
         When(job_name__in=EVENT_JOBS, then=without_data),
+        When(job_name__in=EMAIL_JOBS, then=without_content),
     )
     light: models.QuerySet[Any] = jobs.alias(payload_size=size).annotate(small_payload=small)
     return light

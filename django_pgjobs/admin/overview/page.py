@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from django.db.models.expressions import RawSQL
 from django.http import HttpRequest
 from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
@@ -24,16 +25,19 @@ from ...observability.status.disruptions import find_write_problem
 from ...observability.status.health import (
     Symptoms,
     read_problems_of_tenants,
-    read_symptoms,
 )
 from ...observability.status.problems import Kind, Problem, counted
+from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
+from ...observability.tenant_keys import shown_keys
+from ...observability.tenant_names import names_of
 from ...producer.options import aware
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
-from ...store.monitoring.server import read_now
+from ...store.monitoring.server import ServerMode, read_now
 from ...store.monitoring.statistics import read_periods
+from ...store.monitoring.tenant_keys import StoredKey
 from ...store.pauses import read_job_pauses
 from ..common.base import may_see_payloads
 from ..common.charts import Chart, chart_of_counts, chart_of_times
@@ -45,8 +49,8 @@ from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, Span
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
+from .holds import SymptomsWithHolds, describe_holds, read_with_holds
 from .hosts import read_hosts
-from .pauses import describe_pauses
 from .totals import read_totals
 from .webhooks import read_dead_webhooks
 
@@ -56,6 +60,9 @@ _AT_MOST: Final = 5
 
 #: A chart with fewer bars is mostly empty.
 _BARS_AT_LEAST: Final = 5
+
+#: The model has no such field, because the column is missing until its migration has run.
+_TENANT_KEY: Final = RawSQL("to_jsonb(cron_schedules) ->> 'tenant_key'", ())
 
 _REDRIVES_AT_MOST: Final = 10
 
@@ -87,10 +94,8 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         page = _overview_of_shards(request, shard_of_page(request))
     else:
         page = _overview(request)
-    pauses = health.pauses if (health := page.get("health")) else ()
-    reported = {one.name for one, _fix in page["problems"] if one.kind is Kind.PAUSED_JOB}
-    others = [pause for pause in pauses if pause.job_name not in reported]
-    return page | {"pauses": describe_pauses(request, others)}
+    problems = [problem for problem, _fix in page["problems"]]
+    return page | {"holds": describe_holds(request, page.get("health"), problems)}
 
 
 def overview_title(request: HttpRequest) -> str:
@@ -122,14 +127,7 @@ def _overview_of_shards(request: HttpRequest, shown: str | None) -> dict[str, An
 
 
 def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
-    there = fix and replace(
-        fix,
-        url=with_shard(fix.url, alias),
-        about=with_shard(fix.about, alias),
-        pause=fix.pause and with_shard(fix.pause, alias),
-        retry=fix.retry and with_shard(fix.retry, alias),
-    )
-    return replace(problem, text=f"{alias}: {problem.text}"), there
+    return replace(problem, text=f"{alias}: {problem.text}"), fix and fix.on_shard(alias)
 
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
@@ -140,7 +138,7 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
     if refusal and (is_standby or tenants is not None):
         health, found = None, [refusal]
     elif tenants is None:
-        health = cached(request, _read_health, "health")
+        health = cached(request, lambda: _read_health(refusal), "health")
         found = health.problems if health else None
     else:
         health = None
@@ -174,13 +172,15 @@ def _with_fixes(
     pauses = with_timeout(lambda: read_job_pauses(get_connection())) if any(names) else None
     paused = {name for pause in pauses or () for name in pause.job_names}
     for problem, name in zip(problems, names, strict=True):
-        fix, detail = fix_for(problem, request), problem.detail
+        fix = fix_for(problem, request)
         if fix and name and name not in paused:
             fix = replace(fix, pause=admin_url(request, "activejob", "pause-job", job=name))
         if fix and any(redrive.covers(problem) for redrive in redrives):
-            fix = replace(fix, label=_("View jobs"), url=fix.about)
-            detail = detail.replace(problem.advice, _("A redrive is under way."))
-        yield replace(problem, detail=detail), fix
+            remedies = (remedy(_("A redrive is under way.")), *problem.remedies[1:])
+            fix = fix if fix.is_alternative else replace(fix, label=fix.about_label, url=fix.about)
+            yield problem.with_detail(problem.facts, *remedies), fix
+        else:
+            yield problem, fix
 
 
 def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Problem]:
@@ -211,6 +211,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         sees["workers"] = False
     figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
     span = DAY if request.GET.get("span") == "day" else HOUR
+    schedules = with_timeout(lambda: read_next_schedules(user)) if sees["schedules"] else []
     activity = _read_activity(request, span, health) if sees["queues"] else {}
     return found | {
         **activity,
@@ -223,7 +224,8 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "may_pause": may(user, PAUSE_QUEUE),
         "errors": read_recent_errors(request) if sees["errors"] else None,
         "hosts": with_timeout(read_hosts) if sees["workers"] else None,
-        "schedules": with_timeout(lambda: read_next_schedules(user)) if sees["schedules"] else [],
+        "schedules": schedules,
+        "tenant_names": _name_tenants(request, schedules or []),
     }
 
 
@@ -249,10 +251,11 @@ def _read_charts(request: HttpRequest, span: Span, since: datetime) -> list[Char
     return [chart_of_counts(*axis, completed, failed), chart_of_times(*axis, waits)]
 
 
-def _read_health() -> Symptoms:
+def _read_health(refusal: Problem | None) -> SymptomsWithHolds:
+    mode: ServerMode = "writable" if refusal is None else "read_only"
     wrapper = get_connection()
     with wrapper.wrap_database_errors:
-        return read_symptoms(wrapper.connection, get_settings())
+        return read_with_holds(wrapper.connection, get_settings(), mode)
 
 
 def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:
@@ -300,7 +303,7 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
     """Return the next schedules of the tenants that the user may see, soonest first."""
     enabled = CronSchedule.objects.filter(enabled=True, removed_at__isnull=True)
     visible = within(enabled, tenants_of(user))
-    schedules = list(visible.order_by("next_run_at")[:_AT_MOST])
+    schedules = list(visible.annotate(stored_key=_TENANT_KEY).order_by("next_run_at")[:_AT_MOST])
     fired = [schedule for schedule in schedules if schedule.last_job_id]
     keys = [schedule.last_job_id for schedule in fired]
     history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
@@ -310,6 +313,12 @@ def read_next_schedules(user: Actor) -> list[NextSchedule]:
     tables = (ActiveJob.objects.only("status"), history)
     jobs = {job.pk: job for table in tables for job in table.filter(pk__in=keys)}
     return [_with_last_run(one, jobs.get(one.last_job_id)) for one in schedules]
+
+
+def _name_tenants(request: HttpRequest, rows: list[NextSchedule]) -> dict[int, str]:
+    keys = [StoredKey(row.schedule.tenant_id, vars(row.schedule)["stored_key"]) for row in rows]
+    names = names_of(key.tenant_id for key in keys)
+    return shown_keys(keys, shows_payloads=may_see_payloads(request)) | names
 
 
 def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None) -> NextSchedule:

@@ -20,9 +20,10 @@ from ...conf import get_connection, get_settings
 from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.status.health import read_queue_states
-from ...observability.tenant_names import names_of
+from ...observability.tenant_keys import names_or_keys
 from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ...store.monitoring.statistics import QueueHistory
+from ..common.base import may_see_payloads
 from ..common.charts import Chart, chart_of_counts
 from ..common.links import admin_url
 from ..common.timeouts import with_timeout
@@ -115,12 +116,13 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         if may(request.user, f"django_pgjobs.view_{model}")
     }
     found = {section: with_timeout(read) for section, read in seen.items()}
+    tenants = [tenant for line in found.get("pending") or () for tenant, _jobs in line.tenants]
     return {
         "row": row,
         "chart": _chart_of(row.hour) if row and row.hour else None,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": seen.keys(),
-        "tenant_names": names_of(t for one in found.get("pending") or () for t, _n in one.tenants),
+        "tenant_names": names_or_keys(tenants, shows_payloads=may_see_payloads(request)),
         **found,
     }
 

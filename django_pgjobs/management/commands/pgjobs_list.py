@@ -15,7 +15,8 @@ from ...celery.messages import TASK_ID
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.database.schema import require_schema
 from ...observability.durations import local_time
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_keys import names_of_jobs
+from ...observability.tenant_names import label_of
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
@@ -62,7 +63,7 @@ class Command(ShardCommand):
             self.stdout.write(as_json([facts_of(job) | {"error": errors[job.pk]} for job in jobs]))
             return
         titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
-        names = names_of(job.tenant_id for job in jobs)
+        names = names_of_jobs(jobs, shows_payloads=True)
         write_table(self.stdout, titles, (_row_of(job, errors[job.pk], names) for job in jobs))
 
 

@@ -21,7 +21,8 @@ from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.database.schema import require_schema
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import label_of
 from ...parsing import parse_list
 from ...parsing.suggestions import nearest
 from ...shards import ask_each
@@ -105,7 +106,8 @@ class Command(ShardCommand):
                 enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
             facts.append(_facts_of(schedule, options["next"]) | enqueued)
-        names = {} if options["json"] else names_of(one.tenant_id for one in schedules)
+        tenants = [] if options["json"] else [one.tenant_id for one in schedules]
+        names = names_or_keys(tenants, shows_payloads=True)
         self.write(facts, (line for one in facts for line in _lines_of(one, names)), options)
 
     def _warn_of_unused(self, options: dict[str, Any]) -> None:

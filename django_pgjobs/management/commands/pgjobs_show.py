@@ -21,7 +21,10 @@ from ...models.steps import steps_with_status
 from ...observability.database.schema import require_schema
 from ...observability.jobs.output import show_output
 from ...observability.jobs.steps import describe_wait, find_wait
-from ...observability.tenant_names import label_of
+from ...observability.tenant_keys import shown_keys
+from ...observability.tenant_names import label_of, names_of
+from ...parsing.tenants import TENANT_KEY
+from ...store.monitoring.tenant_keys import StoredKey
 from ..arguments import add_ids_argument
 from ..interaction import shell_user
 from ..job_facts import facts_of, shown_status
@@ -104,7 +107,9 @@ def _for_people(facts: dict[str, Any]) -> dict[str, Any]:
     """Mask secrets and name the tenant. JSON output keeps the values, which scripts may need."""
     if "payload" not in facts:
         return facts
-    masked = {"meta": mask(facts["meta"]), "tenant": label_of(facts["tenant"])}
+    key = StoredKey(facts["tenant"], (facts["meta"] or {}).get(TENANT_KEY))
+    names = names_of([key.tenant_id]) or shown_keys([key], shows_payloads=True)
+    masked = {"meta": mask(facts["meta"]), "tenant": label_of(key.tenant_id, names)}
     if "arguments" in facts and (call := read_call(facts["payload"])):
         masked["arguments"] = readable_arguments(without_secrets(call))
     else:

@@ -14,13 +14,20 @@ from django_pgjobs.admin.overview import totals
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store.monitoring.statistics import MinuteCount, count_minute
 from tests import factories
-from tests.admin.common.test_charts import finish
 from tests.admin.navigation import ids
 from tests.night import ADMIN
 
 pytestmark = pytest.mark.django_db
 
 HOUR = timedelta(hours=1)
+
+
+def count_completed(ago):
+    """Store a worker's count of one completed job."""
+    count_minute(connection, [MinuteCount(str(ago), completed=1)])
+    connection.cursor().execute(
+        "UPDATE queue_minutes SET minute = minute - %s WHERE queue_name = %s", [ago, str(ago)]
+    )
 
 
 def links_of(client):
@@ -55,9 +62,8 @@ def test_each_total_leads_to_its_jobs(viewer):
     for finished in (factories.completed_job, factories.dead_job, factories.cancelled_job):
         finished(completed_at=factories.server_now() - 23 * HOUR)
         finished(completed_at=factories.server_now() - 25 * HOUR)
-    finish(23 * HOUR, [])
-    count_minute(connection, [MinuteCount("default", completed=1)])
-    finish(25 * HOUR, [1])
+    count_completed(23 * HOUR)
+    count_completed(25 * HOUR)
 
     links = links_of(viewer)
 
@@ -97,10 +103,10 @@ def test_charts_are_folded_until_they_have_enough_bars(viewer):
         return 'id="charts" open' in viewer.get(ADMIN, query).text
 
     for minutes in (1, 2, 3, 4):
-        finish(timedelta(minutes=2 * minutes), [])
+        count_completed(timedelta(minutes=2 * minutes))
     assert (is_open(), is_open(span="hour")) == (False, True)
 
-    finish(timedelta(minutes=10), [])
+    count_completed(timedelta(minutes=10))
 
     assert is_open()
 
@@ -108,7 +114,7 @@ def test_charts_are_folded_until_they_have_enough_bars(viewer):
 def test_a_chart_without_bars_is_not_drawn(viewer):
     assert "pg-plot" not in viewer.get(ADMIN).text
 
-    finish(timedelta(minutes=5), [])
+    count_completed(timedelta(minutes=5))
 
     assert viewer.get(ADMIN).text.count("pg-plot") == 1
 

@@ -1,0 +1,68 @@
+"""Names of tenants for display, with the key in place of a hashed id that has no name.
+
+Each function sends at most one query besides that for the names, and none unless it needs a key.
+A string key may be personal, such as an email address, so it takes ``shows_payloads``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+from uuid import UUID
+
+from ..conf import get_connection
+from ..models.jobs import BaseJob
+from ..parsing.tenants import HashedTenant, may_be_hash, with_stored_key
+from ..store.monitoring.server import read_in_time
+from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
+from .tenant_names import names_of
+
+#: The most unfinished jobs that are read to find keys.
+_READ_AT_MOST: Final = 10_000
+
+#: The attribute in which a job remembers what was read for it. Its page asks several times.
+_CACHE: Final = "_pgjobs_tenant_keys"
+
+
+def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
+    """Return each tenant's name, or else a key from its newest jobs or its schedules."""
+    tenants = set(tenant_ids)
+    names = names_of(tenants)
+    unnamed = sorted(filter(may_be_hash, tenants - names.keys()))
+    if not unnamed:
+        return names
+    keys = _read(lambda: search_tenant_keys(get_connection(), unnamed, newest=_READ_AT_MOST))
+    return shown_keys(keys, shows_payloads=shows_payloads) | names
+
+
+def names_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
+    """Return the name of each job's tenant, or else the key that it was enqueued with."""
+    names = names_of(job.tenant_id for job in jobs)
+    unnamed = [job for job in jobs if job.tenant_id not in names]
+    return keys_of_jobs(unnamed, shows_payloads=shows_payloads) | names
+
+
+def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
+    """Return the key of each job's tenant, if its id is a hash."""
+    hashed = [job for job in jobs if may_be_hash(job.tenant_id)]
+    if unread := [job for job in hashed if not hasattr(job, _CACHE)]:
+        found = _read(lambda: read_keys_of_jobs(get_connection(), [job.pk for job in unread]))
+        for job in unread:
+            setattr(job, _CACHE, [key for key in found if key.tenant_id == job.tenant_id])
+    keys = [key for job in hashed for key in getattr(job, _CACHE)]
+    return shown_keys(keys, shows_payloads=shows_payloads)
+
+
+def shown_keys(keys: Iterable[StoredKey], *, shows_payloads: bool) -> dict[int, str]:
+    """Return the stored keys that may be shown, without their types."""
+    shown: dict[int, str] = {}
+    for row in keys:
+        tenant = with_stored_key(row.tenant_id, row.stored)
+        key = tenant.key if isinstance(tenant, HashedTenant) else None
+        if isinstance(key, UUID) or (key and shows_payloads):
+            shown[row.tenant_id] = str(key)
+    return shown
+
+
+def _read(read: Callable[[], list[StoredKey]]) -> list[StoredKey]:
+    return read_in_time(get_connection(), read, timeout="1s") or []
