@@ -119,6 +119,15 @@ def test_a_new_key_is_entered_with_a_prefix_and_kept(bill):
     assert len(listed("text:acme,text:globex")) == 3
 
 
+def test_the_search_for_tenants_opens_a_string_tenant(bill, client_of):
+    bill.enqueue("acme")
+    client = client_of("view_tenantconfig", "view_activejob")
+
+    response = client.get(url("tenantconfig"), {"q": "acme"})
+
+    assert response.url.endswith(f"tenant={tenant_number('acme')}")
+
+
 def test_a_tenants_staff_cannot_learn_which_keys_exist(bill, client_of, settings):
     settings.PGJOBS = {**settings.PGJOBS, "OPERATOR_TENANTS": f"{__name__}.only_acme"}
     bill.enqueue("acme")

@@ -16,6 +16,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, EnumType
 from typing import Any, Final, Literal, Union, get_args, get_origin
+from unicodedata import is_normalized
 from uuid import UUID
 
 from django.conf import settings
@@ -33,6 +34,7 @@ from .signatures import annotation_of, read_signature
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
+_DISPLAYED_ID: Final = re.compile("#[0-9]{1,19}|#?-?[0-9]{1,3}(?:[, ][0-9]{3}){1,6}")
 
 
 def read_json(text: str) -> Any:
@@ -95,7 +97,15 @@ def read_alternatives(function: Callable[..., Any], name: str, text: str) -> lis
     with suppress(ParseError):
         if text.startswith('"') and isinstance(quoted := read_json(text), str):
             return [quoted]
+    if not (text.isprintable() and is_normalized("NFC", text)):
+        template = gettext_noop(
+            "%(value)s has invisible or combining characters. Type it again, or put it in double "
+            "quotes to keep them."
+        )
+        raise ParseError(template, text)
     values: list[Any] = [text]
+    if int in options and _DISPLAYED_ID.fullmatch(text):
+        values.append(int(re.sub("[#, ]", "", text)))
     for option in options:
         with suppress(ParseError, InvalidPayload):
             value = _read(text, [option])
