@@ -15,8 +15,9 @@ from ..administration.access.actors import may
 from ..administration.access.tenants import is_own
 from ..administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT, set_cap
 from ..exceptions import OperationError
+from ..observability.tenant_keys import names_or_keys
 from ..observability.tenant_names import label_of, tenant_in
-from .common.base import LinkedAdmin, reason_field
+from .common.base import LinkedAdmin, may_see_payloads, reason_field
 from .common.fields import IntegerField
 from .common.links import id_in, url_of_overview
 from .confirmations.base import Confirmation
@@ -53,9 +54,10 @@ class _CapConfirmation(Confirmation[Tenant]):
         config = page.get_object(request, str(tenant_id))
         if config is None and not may(request.user, ADD_TENANT):
             raise PermissionDenied
+        names = names_or_keys([tenant_id], shows_payloads=may_see_payloads(request))
         tenant = Tenant(
             tenant_id,
-            label_of(tenant_id),
+            label_of(tenant_id, names),
             None if config is None else config.max_concurrent_jobs,
             id_in(request.GET.get("max_concurrent_jobs", "")),
         )

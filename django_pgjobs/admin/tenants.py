@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from django import forms
 from django.contrib import admin
-from django.http import HttpRequest, HttpResponseRedirect
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.translation import gettext_lazy
 
 from ..conf import get_connection, get_settings
@@ -73,6 +73,14 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         is_editable = obj is None or self.has_change_permission(request, obj)
         fields = super().get_fields(request, obj)
         return [name for name in fields if is_editable or name != "reason"]
+
+    def render_change_form(
+        self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
+    ) -> HttpResponse:
+        """Show the tenant's name or key as the title."""
+        if row := context.get("original"):
+            context["subtitle"] = views.tenant_detail.title_of(request, row.pk)
+        return super().render_change_form(request, context, *args, **kwargs)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         return super().has_change_permission(request, obj) and not _is_held(obj)

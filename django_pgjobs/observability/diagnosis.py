@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
@@ -14,6 +14,7 @@ from django.utils.translation import gettext_lazy
 from ..conf import get_connection
 from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
+from ..parsing.tenants import may_be_hash
 from ..schema.gate_names import BREAKER, PAUSE
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
@@ -21,6 +22,7 @@ from ..store.execute import JobId
 from ..store.redrives import find_expiring_jobs
 from .durations import local_time
 from .jobs.holds import Hold, behind_others, explain_job_pause, find_hold, span
+from .jobs.lock_waits import explain_lock_wait
 from .jobs.obstacles import (
     Snapshot,
     describe_workers,
@@ -40,6 +42,8 @@ from .jobs.redrives import advise_redrive, find_failed_parent
 from .jobs.steps import explain_wait, find_failed_step, find_wait
 from .status.disruptions import find_write_problem
 from .status.problems import COUNT_AT_MOST, counted
+from .tenant_keys import names_of_jobs
+from .tenant_names import with_labels
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
@@ -131,7 +135,20 @@ def diagnose_row(
         text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
         reasons.append(text % {"job": next_id})
     # A reason that applies to several jobs in the chain is reported once.
-    return Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
+    found = Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
+    if isinstance(job, ActiveJob) and may_be_hash(job.tenant_id):
+        return _with_names(found, names_of_jobs([job], shows_payloads=shows_errors))
+    return found
+
+
+def _with_names(found: Diagnosis, names: dict[int, str]) -> Diagnosis:
+    """Replace a tenant's hashed id, which is also part of the names of its limits and breakers."""
+
+    def rewrite(reasons: list[str]) -> list[str]:
+        return [with_labels(reason, names) for reason in reasons]
+
+    conditions = [replace(one, reasons=rewrite(one.reasons)) for one in found.conditions]
+    return replace(found, reasons=rewrite(found.reasons), conditions=conditions)
 
 
 def _explain_missing(job_id: int) -> str:
@@ -271,6 +288,7 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
         return
     text = _("Job #%(job)d has been running on worker %(worker)s for %(time)s.")
     yield text % {**values, "time": span(snapshot.now - (job.locked_at or snapshot.now))}
+    yield from explain_lock_wait(job.pk, snapshot.locker, is_limited=snapshot.is_limited)
     if job.cancel_requested:
         text = _(
             "Cancellation of job #%(job)d was requested, but its handler has not stopped yet. If "

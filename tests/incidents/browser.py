@@ -40,7 +40,7 @@ class Browser:
         self.open("/admin/django_pgjobs/")
         return [
             Shown(text_of(item.select("strong")[0]), text_of(item), item)
-            for item in self.page.select("#problems > li:not(.pg-completed)")
+            for item in self.page.select("#problems > li:not(.pg-completed, .pg-scheduled)")
         ]
 
     def press(self, label: str, within: Tag | None = None) -> None:

@@ -21,12 +21,15 @@ from ...observability.durations import duration
 from ...observability.status.health import Symptoms, read_symptoms
 from ...observability.status.lateness import GATES_EACH, is_late
 from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
-from ...observability.tenant_names import label_of, names_of
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import label_of
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
 from ...store.monitoring.server import ServerMode
 from ...store.monitoring.stuck import BlockedJobs
+from ..common.base import may_see_payloads
 from ..common.links import admin_url
+from ..common.timeouts import with_timeout
 from ..gates.limit_pages import label_key
 from ..tenant_caps import describe_cap
 
@@ -118,8 +121,7 @@ def describe_holds(
     if may(request.user, "django_pgjobs.view_activejob"):
         notices += _of_pauses(request, health, {(one.kind, one.name) for one in problems})
     holds = [hold for hold in health.holds if _may_view(request, hold)]
-    tenants = [_tenant_of(hold) for hold in holds]
-    names = names_of((tenant for tenant in tenants if tenant), timeout="1s")
+    names = _read_names(request, holds)
     paused = {LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject}
     for hold in holds:
         gate = LIMIT + hold.subject
@@ -134,6 +136,14 @@ def describe_holds(
 def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
     model = "limit" if hold.tenant_id is None else "tenantconfig"
     return may(request.user, f"django_pgjobs.view_{model}")
+
+
+def _read_names(request: HttpRequest, holds: Sequence[StoredHold]) -> dict[int, str]:
+    tenants = {tenant for tenant in map(_tenant_of, holds) if tenant}
+    if not tenants:
+        return {}
+    shows = may_see_payloads(request)
+    return with_timeout(lambda: names_or_keys(tenants, shows_payloads=shows)) or {}
 
 
 def _tenant_of(hold: StoredHold) -> int | None:

@@ -17,6 +17,7 @@ from ...conf import get_connection, get_settings
 from ...definitions.attempts.errors import was_refused
 from ...definitions.registry import registry
 from ...models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ...states import JobStatus
 from ...store.execute import Executor
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.upkeep import read_clock
@@ -25,6 +26,7 @@ from ...store.monitoring.jobs import (
     TenantCap,
     count_ahead,
     count_in_flight,
+    find_lock_holder,
     find_locker,
     list_caps,
 )
@@ -50,7 +52,7 @@ class Snapshot:
         pause: the settings of the job's queue, if it is paused.
         breakers: the breakers that are not closed, excluding per-key ones.
         cap: the concurrency cap of the job's tenant, if it has one.
-        locker: the session that has locked the job's row, if any.
+        locker: the session that has locked the job's row or, if it is running, blocks its handler.
         ahead: how many jobs are ahead of it, up to a bound.
         last_attempt: its latest unsuccessful attempt, if any.
         shows_errors: include error messages, which may contain private data.
@@ -87,6 +89,7 @@ def take_snapshot(
     connection = get_connection()
     attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
     declared = Breaker.objects.filter(keyed_by=None)
+    find_session = find_lock_holder if job.status == JobStatus.RUNNING else find_locker
     with read_only(connection):
         last = attempts.first()
         is_moved = last and (last.job_name, last.queue_name) != (job.job_name, job.queue_name)
@@ -105,7 +108,7 @@ def take_snapshot(
             pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
             breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
             cap=next(iter(list_caps(connection, [job.tenant_id])), None),
-            locker=find_locker(connection, job.pk),
+            locker=find_session(connection, job.pk),
             ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
             last_attempt=last,
             shows_errors=shows_errors,

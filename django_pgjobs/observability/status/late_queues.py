@@ -181,21 +181,22 @@ def _explain_tenant(
     total: int,
 ) -> Iterator[str | Remedy]:
     text = _("Tenant %(tenant)s has %(jobs)d of %(total)d running jobs, mostly %(name)s.")
-    yield text % {"tenant": _label(tenant), "jobs": jobs, "total": total, "name": job_name}
+    label = _label(tenant)
+    yield text % {"tenant": label, "jobs": jobs, "total": total, "name": job_name}
     half = max(1, queue.slots // 2)
     cap = next((cap for cap in caps if cap.tenant_id == tenant), None)
     if cap and cap.running > cap.cap and cap.cap < queue.slots:
         yield from _explain_cap(cap)
     elif jobs > half:
-        yield from _advice_on_noisy_tenant(tenant, half)
+        yield from _advice_on_noisy_tenant(tenant, label, half)
 
 
-def _advice_on_noisy_tenant(tenant: int, most: int) -> Iterator[Remedy]:
+def _advice_on_noisy_tenant(tenant: int, label: str, most: int) -> Iterator[Remedy]:
     text = _(
-        "To keep slots free for others, cap this tenant: set “Max concurrent jobs” to %(most)d in "
-        "the admin."
+        "To keep slots free for others, cap tenant %(tenant)s: set its “Max concurrent jobs” to "
+        "%(most)d in the admin."
     )
-    cap = remedy(text, most=most)
+    cap = remedy(text, tenant=label, most=most)
     yield cap.applied_by(Action.CAP_TENANT, tenant=tenant, max_concurrent_jobs=most)
     text = _(
         "To limit only that job, and for every tenant, declare it with "

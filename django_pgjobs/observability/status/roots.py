@@ -124,7 +124,7 @@ class Tracer:
         if queue is None or queue.is_paused or queue.queue_name in capped:
             return problem
         advice = explain_long_runs(queue, runs, self._backlog.caps)
-        if problem.is_error:
+        if problem.is_error or any(run.lock_holder for run in runs):
             # The jobs are known to be stuck, and a cap wouldn't free their slots.
             return problem.with_detail(problem.facts, *problem.remedies, *advice)
         return problem.with_detail(problem.facts, *advice, *problem.remedies)

@@ -15,6 +15,7 @@ from ...store.monitoring.gates import ExhaustedLimit
 from ...store.monitoring.jobs import UsualTime
 from ...store.pauses import JobPauseState
 from ..durations import duration
+from ..jobs.lock_waits import describe_lock_wait
 from .job_problems import error_name, in_release, renamed_job_advice
 from .problems import Kind, Problem, Subject, counted, describe, key_of
 from .remedies import Action, Remedy, remedy
@@ -47,6 +48,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         else _("It has no recent runs to compare with."),
         more % {"jobs": others} if runs[1:] else "",
         in_release(first.release),
+        *_explain_lock(runs),
         remedy(stop, id=first.id).applied_by(Action.FORCE_STOP, id=first.id),
         "" if usual else remedy(_("If it needs this long, set a timeout.")),
         kind=Kind.LONG_RUNNING,
@@ -61,6 +63,13 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         size=len(runs),
         age=first.age,
     )
+
+
+def _explain_lock(runs: Sequence[stuck.LongRun]) -> Sequence[str | Remedy]:
+    for run in runs:
+        if holder := run.lock_holder:
+            return describe_lock_wait(run.id, holder)
+    return ()
 
 
 def failing_problem(failures: stuck.Failures) -> Problem:
@@ -145,14 +154,14 @@ def limit_problem(
         else "",
         _("Its rate is %(most)d per %(period)s.") % rate if limit.per_period is not None else "",
         _("It is held by %(jobs)s.") % {"jobs": held} if held else "",
-        *_advice_on_limit(limit),
+        *_advice_on_limit(limit, blocked),
         key=limit_key(limit),
         subject=Subject.LIMIT,
         name=limit.name,
     )
 
 
-def _advice_on_limit(limit: stuck.LimitRule) -> Iterator[Remedy]:
+def _advice_on_limit(limit: stuck.LimitRule, blocked: Blocked) -> Iterator[Remedy]:
     if limit.is_key_paused:
         yield remedy(_("To resume the tenant or key, find its pause on the admin's overview."))
     elif limit.is_zero:
@@ -160,6 +169,8 @@ def _advice_on_limit(limit: stuck.LimitRule) -> Iterator[Remedy]:
         yield resume.applied_by(Action.RESUME_LIMIT, name=limit.name)
     else:
         yield remedy(_("Raise it in the admin, under Limits."))
+        if len({jobs.queue_name for jobs in blocked}) > 1:
+            yield remedy(_("Several queues share it. Give urgent jobs a higher `priority`."))
         yield _advice_on_slow_limits()
 
 

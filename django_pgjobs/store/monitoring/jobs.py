@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import Final
 
 from ..connections.placeholders import JOB_COMMENT
 from ..execute import Executor, fetch_rows, fetch_value
 from .server import read_now
+
+#: Shorter waits for a lock are normal, and don't explain why a job runs long.
+LOCK_WAIT: Final = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,11 +25,11 @@ class NameCount:
 
 @dataclass(frozen=True, slots=True)
 class Locker:
-    """A session that has locked a job's row, and how long its transaction has been open."""
+    """A session that holds a lock. ``open_for`` is None if this role can't see its transaction."""
 
     pid: int
     application: str
-    open_for: timedelta
+    open_for: timedelta | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +73,13 @@ class RunningQuery:
 def find_locker(connection: Executor, job_id: int) -> Locker | None:
     """Return the session that has locked a job's row."""
     found = fetch_rows(connection, "observe/find_locker", {"job_id": job_id}, Locker)
+    return found[0] if found else None
+
+
+def find_lock_holder(connection: Executor, job_id: int) -> Locker | None:
+    """Return the session whose lock a job's handler is waiting for."""
+    params = {"job_id": job_id, "prefix": JOB_COMMENT, "waited": LOCK_WAIT}
+    found = fetch_rows(connection, "observe/find_lock_holder", params, Locker)
     return found[0] if found else None
 
 

@@ -164,3 +164,19 @@ WHERE session.datname = current_database()
     AND starts_with(session.query, %(comment)s::text)
 ORDER BY is_active DESC, session.query_start DESC
 LIMIT 1
+
+
+-- observe/find_lock_holder: find the session that holds the lock for which a job's handler is waiting.
+--
+-- job_id  bigint
+-- prefix  text      the start of the comment that workers prepend to each query of a job
+-- waited  interval  ignore a query that started less than this long ago
+--
+-- The second waiter for a row is blocked by the first, so this follows the line to its head.
+--
+-- Returns at most one row; see Locker for the columns.
+SELECT wait.pid,
+    wait.application,
+    wait.open_for
+FROM @lock_waits(%(prefix)s::text, %(waited)s::interval) AS wait
+WHERE wait.job_id = (%(job_id)s::bigint)::text

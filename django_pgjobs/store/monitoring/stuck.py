@@ -6,7 +6,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from ..connections.placeholders import JOB_COMMENT
 from ..execute import Executor, JobId, fetch_rows
+from .jobs import LOCK_WAIT, Locker
 from .queues import TARGET
 
 
@@ -92,6 +94,16 @@ class LongRun:
     idle_for: timedelta
     target: timedelta
     has_more: bool
+    holder_pid: int | None = None
+    holder_application: str = ""
+    holder_open_for: timedelta | None = None
+
+    @property
+    def lock_holder(self) -> Locker | None:
+        """The session whose lock the job's handler is waiting for."""
+        if self.holder_pid is None:
+            return None
+        return Locker(self.holder_pid, self.holder_application, self.holder_open_for)
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +203,7 @@ def list_limit_rules(connection: Executor, names: Collection[str]) -> list[Limit
 
 def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
     """Return the running jobs that may be hung."""
-    params = {"target": TARGET, "limit": limit}
+    params = {"target": TARGET, "limit": limit, "prefix": JOB_COMMENT, "waited": LOCK_WAIT}
     return fetch_rows(connection, "observe/list_long_runs", params, LongRun)
 
 

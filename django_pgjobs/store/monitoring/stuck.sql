@@ -178,11 +178,14 @@ CROSS JOIN LATERAL @limit_rule(asked.gate) AS rule
 --
 -- target  interval  the target of a queue that sets none
 -- limit   int       at least 1
+-- prefix  text      as for find_lock_holder
+-- waited  interval  as for find_lock_holder
 --
 -- A job is listed once it has run for half of its queue's target or of the default target, whichever is less.
 --
 -- Returns one row per job; see LongRun for the columns.
 -- Index   jobs_active_running, job_cursors_pkey, pgjobs_steps_pkey
+WITH waits AS MATERIALIZED @lock_waits(%(prefix)s::text, %(waited)s::interval)
 SELECT job.id,
     job.job_name,
     job.queue_name,
@@ -198,8 +201,12 @@ SELECT job.id,
         (SELECT max(step.finished_at) FROM pgjobs_steps AS step WHERE step.job_id = job.id)
     ) AS idle_for,
     coalesce(queue_config.target, %(target)s::interval) AS target,
-    count(*) OVER () > %(limit)s::integer AS has_more
+    count(*) OVER () > %(limit)s::integer AS has_more,
+    waits.pid AS holder_pid,
+    coalesce(waits.application, '') AS holder_application,
+    waits.open_for AS holder_open_for
 FROM jobs_active AS job
+LEFT JOIN waits ON waits.job_id = job.id::text
 LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
 LEFT JOIN job_workers ON job_workers.worker_id = job.locked_by
 WHERE @is_running(job)

@@ -141,6 +141,6 @@ def test_an_alert_has_the_cause_and_then_the_remedies_in_their_order(site):
 
     (alert,) = [one for one in alerts_within(30, site) if one.kind == "late_queue"]
 
-    parts = ["4 of 4 running", "slots are busy", "cap this tenant", "Limit(", "more workers"]
+    parts = ["4 of 4 running", "slots are busy", "cap tenant 7", "Limit(", "more workers"]
     assert sorted(parts, key=alert.detail.index) == parts
     assert "`" not in alert.detail

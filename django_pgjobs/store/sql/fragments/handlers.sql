@@ -25,3 +25,39 @@
     OR @has_comment(@session, @comment) AND @session.state <> 'idle'
         AND coalesce(@session.xact_start, @session.query_start) <= statement_timestamp() - @lost
 ))
+
+-- lock_waits(prefix, time): the `job_id`, as text, of handlers whose query has been waiting for a lock for that long, with
+-- the `pid`, `application` and `open_for` of the session that holds it. `prefix` starts the comment of a job's queries.
+(
+    SELECT DISTINCT ON (waiter.job_id) waiter.job_id,
+        holder.pid,
+        coalesce(holder.application_name, '') AS application,
+        clock_timestamp() - holder.xact_start AS open_for
+    FROM (
+        SELECT session.pid, split_part(substr(session.query, length(@prefix) + 1), ' ', 1) AS job_id
+        FROM pg_stat_activity AS session
+        WHERE session.datname = current_database()
+            AND session.wait_event_type = 'Lock'
+            AND starts_with(session.query, @prefix)
+            AND session.query_start <= clock_timestamp() - @time
+        ORDER BY session.query_start
+        LIMIT 100
+    ) AS waiter
+    CROSS JOIN LATERAL (
+        WITH RECURSIVE chain AS (
+            SELECT (pg_blocking_pids(waiter.pid))[1] AS pid, 1 AS depth
+            UNION ALL
+            SELECT (pg_blocking_pids(chain.pid))[1], chain.depth + 1
+            FROM chain
+            WHERE chain.pid IS NOT NULL
+                AND chain.depth < 10
+        )
+        SELECT chain.pid
+        FROM chain
+        WHERE chain.pid IS NOT NULL
+        ORDER BY chain.depth DESC
+        LIMIT 1
+    ) AS head
+    JOIN pg_stat_activity AS holder ON holder.pid = head.pid
+    ORDER BY waiter.job_id
+)

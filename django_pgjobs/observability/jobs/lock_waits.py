@@ -1,0 +1,39 @@
+"""Name the session whose lock a running job is waiting for. No query is quoted: it has values."""
+
+from __future__ import annotations
+
+from django.utils.translation import gettext as _
+
+from ...store.monitoring.jobs import Locker
+from ..durations import duration
+from ..status.remedies import Remedy, remedy
+
+
+def describe_lock_wait(job_id: int, holder: Locker) -> tuple[str, Remedy]:
+    """Return the cause of a job's wait, and its remedy."""
+    text = _(
+        "Job #%(job)d is waiting for a lock that PostgreSQL process %(pid)d (application "
+        "'%(application)s') holds."
+    )
+    cause = text % {"job": job_id, "pid": holder.pid, "application": holder.application}
+    if holder.open_for is not None:
+        age = _("That transaction has been open for %(time)s.")
+        cause += " " + age % {"time": duration(holder.open_for)}
+    advice = _(
+        "End that transaction, and the job continues. To roll it back and close its session: "
+        "`SELECT pg_terminate_backend(%(pid)d);`"
+    )
+    return cause, remedy(advice, pid=holder.pid)
+
+
+def explain_lock_wait(job_id: int, holder: Locker | None, *, is_limited: bool) -> list[str]:
+    """Return the reason why a running job is waiting, if it is.
+
+    A user who ``is_limited`` to some tenants isn't told about the session.
+    """
+    if holder is None:
+        return []
+    if is_limited:
+        return [_("Job #%(job)d is waiting for a database lock.") % {"job": job_id}]
+    cause, advice = describe_lock_wait(job_id, holder)
+    return [f"{cause} {advice}"]

@@ -1,0 +1,101 @@
+"""A job that waits for a row lock names the session that holds it, and never a query."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from django.urls import reverse
+
+from django_pgjobs.observability.diagnosis import diagnose, diagnose_row
+from django_pgjobs.store.monitoring import jobs, stuck
+from tests import factories
+from tests.fix_workers import wait_until
+from tests.observability.backlogs import problems_of, running_for, site
+
+__all__ = ["site"]
+
+UPDATE = "UPDATE queue_config SET pause_reason = 'secret'"
+
+
+@pytest.fixture
+def holder(site, connect, monkeypatch):
+    """Return a session that has locked a row in a forgotten transaction."""
+    for module in (jobs, stuck):
+        monkeypatch.setattr(module, "LOCK_WAIT", timedelta(0))
+    factories.QueueConfigFactory(queue_name="other")
+    session = connect()
+    session.execute(f"SET application_name = 'psql <b>'; BEGIN; {UPDATE}")
+    return session
+
+
+@pytest.fixture
+def wait_for_row(site, connect, holder):
+    """Return a function that makes a job's handler wait for that row."""
+    is_waiting = "SELECT wait_event_type = 'Lock' FROM pg_stat_activity WHERE pid = %s"
+
+    def wait_for_row(job):
+        session = connect()
+        pid = session.info.backend_pid
+        threads.submit(session.execute, f"{jobs.comment_of(job.pk)} {UPDATE}")
+        wait_until(lambda: site.execute(is_waiting, [pid]).fetchone()[0], "the query waits")
+        return job
+
+    with ThreadPoolExecutor(2) as threads:
+        yield wait_for_row
+        holder.execute("ROLLBACK")
+
+
+def test_the_holder_is_named_before_a_force_stop_is_advised(site, holder, wait_for_row):
+    # The second waiter is blocked by the first.
+    wait_for_row(running_for(timedelta(0)))
+    job = wait_for_row(running_for())
+    pid = holder.info.backend_pid
+
+    (problem,) = problems_of(site)
+
+    assert f"pg_terminate_backend({pid})" in problem.remedies[0]
+    assert f"--force {job.pk}" in problem.remedies[1]
+    for text in (problem.facts, " ".join(diagnose(job.pk).reasons)):
+        assert f"process {pid} (application 'psql <b>')" in text
+        assert "has been open for" in text
+    assert "secret" not in str(problem)
+
+
+def test_the_admin_names_the_holder(admin_client, holder, wait_for_row):
+    job = wait_for_row(running_for())
+
+    for path in (
+        reverse("admin:app_list", args=["django_pgjobs"]),
+        reverse("admin:django_pgjobs_activejob_change", args=[job.pk]),
+    ):
+        page = admin_client.get(path).text
+        assert f"pg_terminate_backend({holder.info.backend_pid})" in page
+        assert "psql &lt;b&gt;" in page
+
+
+def test_a_limited_user_sees_no_session(wait_for_row):
+    job = wait_for_row(running_for(tenant_id=7))
+
+    reasons = diagnose_row(job, shows_errors=True, tenants=frozenset({7})).reasons
+
+    assert "lock" in reasons[-1]
+    assert "psql" not in reasons[-1]
+
+
+def test_another_jobs_wait_explains_nothing(site, wait_for_row):
+    wait_for_row(running_for(timedelta(0)))
+    hung = running_for()
+
+    (problem,) = problems_of(site)
+
+    assert f"--force {hung.pk}" in problem.detail
+    assert "psql" not in " ".join([problem.detail, *diagnose(hung.pk).reasons])
+
+
+def test_a_short_wait_explains_nothing(site, wait_for_row, monkeypatch):
+    monkeypatch.setattr(stuck, "LOCK_WAIT", timedelta(hours=1))
+    wait_for_row(running_for())
+
+    assert "psql" not in problems_of(site)[0].detail
