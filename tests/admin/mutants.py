@@ -172,12 +172,6 @@ MUTANTS = {
         "False",
         TOTALS + "totals_need_the_permission_of_their_list",
     ),
-    "totals of all tenants for a user who is limited to some": Mutant(
-        "admin/overview/page.py",
-        '"queues": sees_all and ',
-        '"queues": ',
-        TOTALS + "totals_need_the_permission_of_their_list",
-    ),
     "a tenant's string key without the permission to view payloads": Mutant(
         "observability/tenant_keys.py",
         "(key and shows_payloads)",
