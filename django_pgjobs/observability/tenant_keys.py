@@ -31,7 +31,7 @@ def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[in
     unnamed = sorted(filter(may_be_hash, tenants - names.keys()))
     if not unnamed:
         return names
-    keys = _read(lambda: search_tenant_keys(get_connection(), unnamed, newest=_READ_AT_MOST))
+    keys = _read(lambda: search_tenant_keys(get_connection(), unnamed, most=_READ_AT_MOST))
     return shown_keys(keys, shows_payloads=shows_payloads) | names
 
 

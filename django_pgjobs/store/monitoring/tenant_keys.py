@@ -22,8 +22,8 @@ def read_keys_of_jobs(connection: Executor, ids: Collection[int]) -> list[Stored
 
 
 def search_tenant_keys(
-    connection: Executor, tenants: Collection[int], *, newest: int
+    connection: Executor, tenants: Collection[int], *, most: int
 ) -> list[StoredKey]:
     """Return the keys that are stored with the newest jobs and the schedules of some tenants."""
-    params = {"tenants": list(tenants), "newest": newest}
+    params = {"tenants": list(tenants), "most": most}
     return fetch_rows(connection, "observe/search_tenant_keys", params, StoredKey)

@@ -17,7 +17,7 @@ WHERE job.meta ? 'tenant_key'
 -- observe/search_tenant_keys: look for the keys of some tenants in their newest jobs and their schedules.
 --
 -- tenants  bigint[]  the tenants' ids
--- newest   int       examine this many unfinished jobs, because no index of theirs starts with the tenant
+-- most     int       examine this many unfinished jobs, because no index of theirs starts with the tenant
 --
 -- Returns `tenant_id` and `stored` for each distinct key that was found.
 -- Index   jobs_completed_tenant, jobs_active_pkey
@@ -36,7 +36,7 @@ FROM (
     ) AS job
     UNION ALL
     SELECT job.tenant_id, job.meta ->> 'tenant_key'
-    FROM (SELECT tenant_id, meta FROM jobs_active ORDER BY id DESC LIMIT %(newest)s::integer) AS job
+    FROM (SELECT tenant_id, meta FROM jobs_active ORDER BY id DESC LIMIT %(most)s::integer) AS job
     WHERE job.tenant_id = ANY (%(tenants)s::bigint[])
     UNION ALL
     -- Through JSON, because the column is missing until its migration has run.
