@@ -176,9 +176,10 @@ def _warn_of_periods(alias: str) -> Iterator[str]:
         if stored.period != period and (labels := _list_overrides(alias, stored)):
             yield (
                 f"limit {stored.name!r} now counts per {duration(period)} instead of per "
-                f"{duration(stored.period)}, and so will its overrides once a worker starts: "
-                f"{_name_some(labels)}. Set them again with change_limit(), or in the admin "
-                "under Limits."
+                f"{duration(stored.period)}. Once a worker starts, its overrides allow this much "
+                f"per {duration(period)}: {_name_some(labels)}. If those are the rates that you "
+                "want, do nothing: this warning repeats until then. Otherwise, use "
+                "change_limit(), or Limits in the admin."
             )
 
 

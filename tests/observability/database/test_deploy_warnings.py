@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from importlib import import_module
 from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
 from django.core.management.sql import emit_post_migrate_signal
+from django.db.models import Manager
+from django.utils import timezone
 
-from django_pgjobs import Limit, enqueue_batch
+from django_pgjobs import JobContext, Limit, Snooze, enqueue_batch
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models.steps import JobMessage, JobStep
+from django_pgjobs.observability.durations import duration
 from django_pgjobs.operations import cancel, change_limit
 from django_pgjobs.testing import advance, run_jobs
 from tests.docs.blocks import DOCS, blocks_of
@@ -34,13 +39,11 @@ KEYED = {
 def deploy(declare):
     """Return a function that declares the job "shop.bill", in place of its earlier version."""
 
-    def deploy(name="shop.bill", **options):
+    def bill(merchant_id, order_id): ...
+
+    def deploy(name="shop.bill", handler=bill, **options):
         registry._definitions.pop("shop.bill", None)
-
-        @declare(name=name, **options)
-        def bill(merchant_id, order_id): ...
-
-        return bill
+        return declare(name=name, **options)(handler)
 
     return deploy
 
@@ -57,10 +60,10 @@ def migrate(capsys):
     return migrate
 
 
-def run_recipe(containing, **names):
+def run_recipe(job):
     blocks = blocks_of(DOCS / "reference/tenants.md")
-    (recipe,) = [block.code for block in blocks if containing in block.code]
-    exec(recipe, names)  # noqa: S102
+    (recipe,) = [block.code for block in blocks if "job_keys" in block.code]
+    exec(recipe, {"remind": job})  # noqa: S102
 
 
 class TestANewTenantBy:
@@ -163,7 +166,21 @@ class TestANewTenantBy:
         assert deploy(**ONCE, tenant_by="merchant_id").enqueue(8, 1).created
 
 
-class TestTheRecipes:
+class Rows(Manager):
+    """An ORM method that enqueues, as a receiver of ``post_save`` would."""
+
+    def create(self, request, *arguments):
+        request.enqueue(*arguments)
+
+
+def drain():
+    for _ in range(4):
+        run_jobs()
+        advance("1h")
+    assert not ActiveJob.objects.exists()
+
+
+class TestTheRecipe:
     @pytest.mark.parametrize("kind", KEYED)
     def test_waiting_jobs_move_with_their_time(self, deploy, migrate, kind):
         old = deploy(**KEYED[kind]).using(delay="20 days").enqueue(7, 1)
@@ -171,25 +188,108 @@ class TestTheRecipes:
         remind = deploy(**KEYED[kind], tenant_by="merchant_id")
 
         for _ in range(2):
-            run_recipe("purge(", remind=remind)
+            run_recipe(remind)
 
         assert list(ActiveJob.objects.values_list("tenant_id", "scheduled_at")) == [(7, due_at)]
         assert migrate() == ""
+        assert remind.enqueue(7, 1).created is (kind == "group")
 
-    def test_no_hook_runs_and_jobs_in_workflows_stay(self, deploy, declare):
+    @pytest.mark.parametrize("options", [{}, {"atomic": True}, {"debounce": 5}])
+    @pytest.mark.parametrize("first", [None, ConnectionError(), Snooze(60)])
+    def test_a_reminder_that_saves_its_row_is_sent_once(self, deploy, migrate, options, first):
+        at = timezone.now()
+        errors = [first] if first else []
+        sent = []
+
+        def send(merchant_id, order_id):
+            if errors:
+                raise errors.pop()
+            sent.append(order_id)
+            Rows().create(remind.using(replace=True, at=at), merchant_id, order_id)
+
+        deploy(handler=send, **UNIQUE, **options).using(replace=True, at=at).enqueue(7, 1)
+        if first:
+            run_jobs(raise_errors=False)
+        remind = deploy(handler=send, **UNIQUE, **options, tenant_by="merchant_id")
+
+        run_recipe(remind)
+
+        assert migrate() == ""
+        drain()
+        assert sent == [1]
+
+    @pytest.mark.parametrize("name", ["shop.bill", "shop.charge"])
+    def test_a_pending_job_holds_its_key_once_it_has_completed(self, deploy, migrate, name):
+        old = deploy(**ONCE).enqueue(7, 1)
+        former_names = [] if name == "shop.bill" else ["shop.bill"]
+        charge = deploy(name, **ONCE, former_names=former_names, tenant_by="merchant_id")
+
+        run_recipe(charge)
+        drain()
+
+        assert migrate() == ""
+        assert charge.enqueue(7, 1).id == old.id
+
+    def test_workflows_go_on_and_no_hook_runs(self, deploy, migrate, declare):
         @declare
-        def give_up(): ...
+        def other(): ...
 
-        bill = deploy(**UNIQUE, on_failure=give_up).using(delay="20 days")
-        bill.enqueue(7, 1)
-        bill.using(after=give_up.using(delay="1d").enqueue()).enqueue(7, 2)
-        enqueue_batch([bill.prepare(7, 3)])
+        bill = deploy(**UNIQUE, on_failure=other)
+        other.using(after=bill.enqueue(7, 1)).enqueue()
+        waiting = bill.using(after=other.enqueue()).enqueue(7, 2)
+        enqueue_batch([bill.prepare(7, 3)], on_success=other.prepare())
+        bill = deploy(**UNIQUE, on_failure=other, tenant_by="merchant_id")
 
-        run_recipe("purge(", remind=deploy(**UNIQUE, on_failure=give_up, tenant_by="merchant_id"))
+        run_recipe(bill)
 
-        assert not run_jobs()
-        jobs = ActiveJob.objects.of_job("shop.bill")
-        assert dict(jobs.values_list("payload__order_id", "tenant_id")) == {1: 7, 2: 0, 3: 0}
+        assert migrate() == ""
+        assert bill.using(replace=True).enqueue(7, 2).id == waiting.id
+        drain()
+        assert list(CompletedJob.objects.values_list("status", flat=True)) == ["completed"] * 6
+
+    def test_a_workflow_keeps_its_steps_and_messages(self, deploy):
+        charged = []
+
+        def bill(context: JobContext, merchant_id, order_id):
+            context.step("charge", lambda: charged.append(order_id))
+            context.sleep("rest", "5 minutes")
+
+        old = deploy(handler=bill, **UNIQUE).enqueue(7, 1)
+        run_jobs()
+        old.send("note")
+
+        run_recipe(deploy(handler=bill, **UNIQUE, tenant_by="merchant_id"))
+
+        for model in (JobStep, JobMessage):
+            assert set(model.objects.values_list("tenant_id", flat=True)) == {7}
+        drain()
+        assert (old.status, charged) == ("completed", [1])
+
+    def test_a_group_is_split_and_keeps_its_order(self, deploy):
+        def snooze(merchant_id, order_id):
+            raise Snooze("1h")
+
+        bill = deploy(handler=snooze, **KEYED["group"])
+        first, second, apart = [bill.enqueue(merchant_id, 1) for merchant_id in (7, 7, 8)]
+        run_jobs()
+        assert (second.status, apart.status) == ("blocked", "blocked")
+        bill = deploy(**KEYED["group"], tenant_by="merchant_id")
+
+        run_recipe(bill)
+        third = bill.enqueue(7, 1)
+        drain()
+
+        ended = CompletedJob.objects.order_by("fence_token").values_list("id", flat=True)
+        assert list(ended) == [apart.id, first.id, second.id, third.id]
+
+    def test_a_job_in_a_kept_epoch_is_still_claimed(self, deploy):
+        old = deploy(**UNIQUE).enqueue(7, 1)
+        ActiveJob.objects.update(epoch=-1)
+
+        run_recipe(deploy(**UNIQUE, tenant_by="merchant_id"))
+        run_jobs()
+
+        assert old.status == "completed"
 
     def test_a_copied_key_holds_for_the_rest_of_its_period(self, deploy, migrate):
         deploy(**ONCE).enqueue(7, 1)
@@ -198,7 +298,7 @@ class TestTheRecipes:
         charge = deploy(**ONCE, tenant_by="merchant_id")
 
         for _ in range(2):
-            run_recipe("job_keys", charge=charge)
+            run_recipe(charge)
 
         assert migrate() == ""
         assert not charge.enqueue(7, 1).created
@@ -212,7 +312,7 @@ class TestTheRecipes:
         new = charge.enqueue(7, 1)
         run_jobs()
 
-        run_recipe("job_keys", charge=charge)
+        run_recipe(charge)
 
         assert migrate() == ""
         assert charge.enqueue(7, 1).id == new.id
@@ -222,7 +322,7 @@ class TestTheRecipes:
         deploy(**ONCE).enqueue(7, 1)
         run_jobs()
         charge = deploy(**ONCE, tenant_by="merchant_id")
-        run_recipe("job_keys", charge=charge)
+        run_recipe(charge)
         late = charge.using(tenant=0).enqueue(7, 2)
         run_jobs()
 
@@ -248,6 +348,13 @@ class TestANewPeriod:
 
         assert "'crm'" in warning
         assert f"10 for {named}" in warning
+
+    def test_a_converted_override_is_shown_as_the_rate_it_will_be(self, limited, migrate):
+        change_limit("crm", per_period=172_800, tenant=7)
+        limited(per_second=1)
+        change_limit("crm", per_period=2, tenant=7)
+
+        assert f"per {duration(timedelta(seconds=1))}: 2 for tenant 7" in migrate()
 
     def test_a_new_number_gets_no_warning(self, limited, migrate):
         change_limit("crm", per_period=10, tenant=7)
