@@ -35,6 +35,7 @@ class Meeting(models.Model):
     merchant = models.UUIDField()
     title = models.CharField(max_length=50)
     starts_at = models.DateTimeField()
+    reminded_for = models.DateTimeField(null=True)
     price = models.DecimalField(max_digits=6, decimal_places=2)
     seats = models.IntegerField()
     extras = models.JSONField()

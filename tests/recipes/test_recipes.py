@@ -6,16 +6,20 @@ To add a recipe, write one test with ``@recipe``.
 from __future__ import annotations
 
 from contextlib import suppress
+from datetime import datetime, timedelta
 from decimal import Decimal
+from types import SimpleNamespace
 
 import pytest
 from django.core.mail import send_mail
+from django.utils import timezone
 
 from django_pgjobs import JobContext, Limit
 from django_pgjobs.mail import email_options
-from django_pgjobs.models import TenantConfig
-from django_pgjobs.operations import change_limit
+from django_pgjobs.models import ActiveJob, TenantConfig
+from django_pgjobs.operations import change_limit, reschedule
 from django_pgjobs.shards import on_shard, shard_for
+from tests.docs.blocks import DOCS, blocks_of
 from tests.tiers import sample
 
 from .site import TEA, VINYL, Meeting
@@ -51,6 +55,54 @@ def test_a_reminder_is_sent_once_at_its_last_time(site):
     site.submit(title="Not yet", starts_at="2100-01-01 09:00")
 
     assert site.work() == [["Moved"]]
+
+
+@pytest.fixture
+def _guides_reminder(site):
+    """Run the guide's code. Sending saves the row too, as a site's own code may."""
+    meetings = Meeting.objects.db_manager(shard_for(tenant=TEA))
+
+    def send_reminder(pk):
+        meeting = meetings.get(pk=pk)
+        site.effects.append(meeting.title)
+        meeting.save()
+
+    blocks = blocks_of(DOCS / "guide/unique-jobs.md")
+    (code,) = [block.code for block in blocks if "reminded_for" in block.code]
+    names = {
+        "__name__": __name__,
+        "datetime": datetime,
+        "timedelta": timedelta,
+        "job": site.job,
+        "post_save": None,
+        "receiver": lambda signal, sender: site.on_save,
+        "Meeting": SimpleNamespace(objects=meetings),
+        "send_reminder": send_reminder,
+    }
+    exec(code, names)  # noqa: S102
+
+
+@recipe(sampled="undisturbed")
+@pytest.mark.usefixtures("_guides_reminder")
+def test_a_sent_reminder_is_sent_again_only_for_another_time(site):
+    meeting = site.submit()
+    assert site.work() == [["Tasting"]]
+
+    meeting.refresh_from_db()
+    site.submit(meeting)
+    assert site.work() == []
+
+    site.submit(meeting, title="Moved", starts_at="2020-06-02 14:00")
+    assert site.work() == [["Moved"]]
+
+
+@recipe(sampled="retry")
+@pytest.mark.usefixtures("_guides_reminder")
+def test_a_reminder_that_is_run_early_is_sent_once(site):
+    site.submit(starts_at=timezone.now() + timedelta(hours=4))
+    reschedule([ActiveJob.objects.using(shard_for(tenant=TEA)).get().pk])
+
+    assert site.work() == [["Tasting"]]
 
 
 @recipe(sampled="undisturbed")
