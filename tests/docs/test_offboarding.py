@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 from django.contrib.auth.models import Group
 
@@ -53,6 +55,31 @@ def test_what_a_running_job_adds_does_not_outlive_its_tenant(offboard, configure
     assert [job.pk for job in ActiveJob.objects.all()] == [spared.id]
     assert not CronSchedule.objects.filter(tenant_id=leaving).exists()
     assert list(Group.objects.all()) == [staying]
+
+
+def test_a_deleted_tenant_is_offboarded_by_its_old_id(offboard):
+    factories.CronScheduleFactory(name="digest", tenant_id=7)
+    waiting = noop.using(tenant=7, delay="1d").enqueue()
+
+    offboard(SimpleNamespace(pk=7))
+    run_jobs()
+
+    assert waiting.status == "cancelled"
+    assert not CronSchedule.objects.filter(tenant_id=7).exists()
+
+
+def test_a_deleted_instance_fails_and_changes_nothing(offboard):
+    merchant = Group.objects.create(pk=7)
+    factories.CronScheduleFactory(name="digest")
+    jobs = [noop.using(tenant=tenant, delay="1d").enqueue() for tenant in (0, 7)]
+    merchant.delete()
+
+    offboard(merchant)
+    with pytest.raises(ValueError, match="no pk"):
+        run_jobs()
+
+    assert [job.status for job in jobs] == ["scheduled", "scheduled"]
+    assert CronSchedule.objects.filter(name="digest").exists()
 
 
 @pytest.mark.parametrize("kind", [UnfinishedFilter, UnsuccessfulFilter])
