@@ -69,7 +69,7 @@ def list_deploy_warnings(alias: str) -> list[str]:
 
 
 def _read(rows: QuerySet[Any, Any]) -> list[Any]:
-    found = read_in_time(
+    found: list[Any] | None = read_in_time(
         connections[rows.db], partial(list, rows), timeout=_TIMEOUT, may_scan=True
     )
     if found is None:
@@ -116,8 +116,9 @@ def _new_tenant(definition: JobDefinition, held: _Holding) -> int | None:
 
 def _oldest(rows: QuerySet[Any, Any], order: str) -> QuerySet[Any, Any]:
     """Keep the oldest rows of each name, because those are the ones from before a deploy."""
-    partition = [F("job_name"), Q(tenant_id=0)]
-    ranked = rows.annotate(rank=Window(RowNumber(), partition_by=partition, order_by=order))
+    partition: list[Any] = [F("job_name"), Q(tenant_id=0)]
+    rank = Window(RowNumber(), partition_by=partition, order_by=order)
+    ranked: QuerySet[Any, Any] = rows.annotate(rank=rank)
     return ranked.filter(rank__lte=_EXAMINED)
 
 
