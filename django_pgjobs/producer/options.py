@@ -298,15 +298,18 @@ def _replace_problems(options: EnqueueOptions) -> list[str]:
 
 
 def _parent_problems(options: EnqueueOptions) -> list[str]:
+    dependencies = options.dependencies
+    if not dependencies and options.batch is None:
+        return []
     problems = []
-    if options.replace and options.dependencies:
+    if options.replace and dependencies:
         problems.append("replace can't be combined with after, after_ended or after_failed.")
     if options.batch is not None and (type(options.batch) is not int or options.batch not in _IDS):
         problems.append(
             "batch must be the result of enqueue_batch(), or context.batch, not "
             f"{options.batch!r}."
         )
-    parents = [dependency.parent_id for dependency in options.dependencies]
+    parents = [dependency.parent_id for dependency in dependencies]
     if len(parents) > len(set(parents)):
         problems.append("A job can appear in only one of after, after_ended and after_failed.")
     if len(parents) > MAX_PARENTS:
@@ -346,16 +349,12 @@ def _instant_problems(name: str, value: object, wanted: str) -> list[str]:
 
 def _key_problems(options: EnqueueOptions) -> list[str]:
     problems = [] if options.tenant is None else tenant_problems(options.tenant)
-    problems += [
-        f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(key)}."
-        for name in ("idempotency_key", "group")
-        if (key := getattr(options, name)) is not None and not is_text(key, MAX_KEY_BYTES)
-    ]
-    problems += [
-        f"A tag must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(tag)}."
-        for tag in options.tags
-        if not is_text(tag, MAX_KEY_BYTES)
-    ]
+    if options.idempotency_key is not None:
+        problems += _text_problems("idempotency_key", options.idempotency_key)
+    if options.group is not None:
+        problems += _text_problems("group", options.group)
+    for tag in options.tags:
+        problems += _text_problems("A tag", tag)
     if not isinstance(options.allow_rerun, bool):
         problems.append(
             f"allow_rerun must be True or False, not {short_repr(options.allow_rerun)}."
@@ -363,6 +362,14 @@ def _key_problems(options: EnqueueOptions) -> list[str]:
     if options.meta is not None and not isinstance(options.meta, Mapping):
         problems.append(f"meta must be a dict, not {short_repr(options.meta)}.")
     return problems
+
+
+def _text_problems(name: str, text: object) -> list[str]:
+    if is_text(text, MAX_KEY_BYTES):
+        return []
+    return [
+        f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(text)}."
+    ]
 
 
 #: Last, because creating it calls the functions above.
