@@ -94,8 +94,8 @@ class Ledger:
         deliveries: oldest first.
         outage_id: the id that the lease's holder would give an outage's alert; see outages.py.
         checked_at: when it last checked.
-        unheard_at: when the first alert was queued after which no channel has delivered any.
-        unheard_channels: the channels that it was queued for.
+        unheard_at: since when an alert has been waiting. Any delivery on any channel resets it.
+        unheard_channels: the channels that were configured at that time.
     """
 
     incidents: dict[str, Incident] = field(default_factory=dict)
@@ -227,9 +227,9 @@ class Ledger:
     def expect_delivery(
         self, alerts: Sequence[Alert], channels: Collection[str], *, now: datetime
     ) -> None:
-        """Start to wait for a delivery if one of these alerts is bad news, or stop waiting."""
+        """Set ``unheard_at`` for a new problem's alert, and reset it once waiting is pointless."""
         if self.unheard_at is not None:
-            # A recovery is remembered for long enough that the outside monitor has called.
+            # Keep waiting while a recovery is recent, so that a short problem is noticed too.
             is_over = not self.recovered and not any(one.alert for one in self.incidents.values())
             is_given_up = not self.deliveries and now - self.unheard_at >= _DELIVER_WITHIN
             # New channels don't get old alerts, so they couldn't end the wait.

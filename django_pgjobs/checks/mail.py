@@ -1,6 +1,6 @@
-"""System checks of setups that refuse an email, whose sender may be a library.
+"""System checks for setups in which enqueueing an email fails.
 
-Django's password reset only logs the error, and its call can't be edited to follow the advice.
+A library may hide that error: Django's password reset only logs it. So these warn in advance.
 """
 
 from __future__ import annotations

@@ -84,12 +84,12 @@ def get_connection() -> BaseDatabaseWrapper:
 
 
 def has_concurrency() -> bool:
-    """Return whether the project has chosen its workers' concurrency."""
+    """Return whether PGJOBS has the key CONCURRENCY. Unlike in ``is_set``, even None counts."""
     return "CONCURRENCY" in getattr(settings, "PGJOBS", {})
 
 
 def is_set(key: str) -> bool:
-    """Return whether the project gives a key of PGJOBS a value. None and blank text are none."""
+    """Return whether a key of PGJOBS has a value other than None or blank text."""
     value = getattr(settings, "PGJOBS", {}).get(key)
     return value is not None and bool(str(value).strip())
 

@@ -176,7 +176,7 @@ class EmailBackend(BaseEmailBackend):
 
 def _databases_to_protect() -> list[str]:
     conf = get_settings()
-    # On shards, routing would take a transaction of ours for the caller's.
+    # On shards, never open a transaction: the enqueue would refuse mail for any other shard.
     return list_transactions() if conf.shards else [conf.database]
 
 

@@ -104,7 +104,7 @@ def _read_column(lines: list[str]) -> Iterator[tuple[int, str]]:
 
 def _person_of(number: int, text: str) -> Person:
     try:
-        # A confirmed "None" is a name, and a text matches in any case.
+        # A confirmed "None" is a name. Person would take it for a blank, but searches ignore case.
         return Person(text=text.upper() if is_blank(text) else text)
     except OperationError as error:
         raise CommandError(f"Line {number}: {error} If it is a heading, remove it.") from None

@@ -251,7 +251,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
 
 def check_tenant_keyword(options: dict[str, Any]) -> None:
-    """Treat ``call_command(…, tenant=None)`` as a filter does. Call it from ``execute``."""
+    """Refuse or warn of ``call_command(…, tenant=None)``. Call it directly from ``execute``."""
     # Without the option, its value is an empty list.
     if options.get("tenant", []) is None:
         try:

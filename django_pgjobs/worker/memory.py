@@ -15,7 +15,7 @@ from typing import Final
 
 from .watchdog import CHECK_EVERY, resident_bytes
 
-#: The part of its size by which a process may change before it is trimmed.
+#: A process is trimmed once its size has changed by this fraction.
 _TOLERANCE: Final = 0.1
 
 #: A trim is followed by a pause this many times as long, because it locks each arena in turn.

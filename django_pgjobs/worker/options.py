@@ -63,7 +63,7 @@ class WorkerOptions:
         shards: The aliases of the shards to serve. Defaults to all.
         steals: Also take jobs from other shards while these have none.
         memory_bytes: The memory that pools shrink to fit, or None to ignore it.
-        chosen_pools: Those of the thread pool and the event loop whose size must not shrink.
+        chosen_pools: The in-process pools that were given a size, and so don't shrink.
     """
 
     queues: Mapping[str, int] | None
@@ -198,7 +198,7 @@ def share_memory(settings: PgJobsSettings, workers: int = 1) -> int | None:
 
 
 def _fit_pools(memory_bytes: int) -> dict[str, int]:
-    """Return the largest default size of each pool. There is none with room for ten threads."""
+    """Return the largest default size of each pool, or nothing if ten threads fit."""
     threads = max(1, memory_bytes // _BYTES_PER_THREAD)
     if threads >= _USUAL_THREADS:
         return {}

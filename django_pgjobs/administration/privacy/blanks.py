@@ -8,10 +8,10 @@ from typing import Final
 
 from ...parsing import plain_label
 
-#: What an f-string makes of missing values. In any other case, "None" is a name.
+#: An f-string turns a missing value into "None". Other spellings, such as "NONE", may be names.
 _BLANK: Final = re.compile(r"(?:None|\s)*")
 
-#: A script also writes them as JSON, SQL or Python does. "Null" is a name.
+#: A script may also pass a command the blanks of JSON, SQL or Python. "Null" may be a name.
 _TYPED_BLANK: Final = re.compile(r"""(?:None|null|NULL|""|''|[\s,()\[\]{}])*""")
 
 

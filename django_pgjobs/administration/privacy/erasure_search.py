@@ -228,7 +228,7 @@ class Search:
     def _conditions(self, model: type[Any]) -> Q:
         values = [{name: one} for name, value in self.arguments for one in value.stored]
         in_tasks: list[Any] = [{_TASK_KWARGS: one} for one in values]
-        # As expressions, these stored forms are compared as they are.
+        # These are already encoded. Value() keeps the payload's lookup from encoding them again.
         forms = (Value(one, models.JSONField()) for one in values + in_tasks)
         found = _any(Q(payload__contains=form) for form in forms)
         return found if model is CronSchedule else found | self._has_tag("tags")

@@ -158,9 +158,9 @@ LEFT JOIN LATERAL (
     ORDER BY job_workers.started_at DESC
     LIMIT 1
 ) AS newest ON true
--- A worker that was alive has let these leases expire, as after a progress_timeout.
+-- Skip a worker that was alive when it let these leases expire, as after a progress_timeout.
 WHERE (worker.heartbeat_at > crashed.recovered_at - %(unresponsive_after)s::interval) IS NOT TRUE
-    -- A deploy has killed it, or may have fixed the cause.
+    -- Skip a worker of an older release: the deploy has killed it, or may have fixed the cause.
     AND (nullif(crashed.release, '') <> newest.release) IS NOT TRUE
     AND NOT EXISTS (
         SELECT FROM job_attempts

@@ -137,11 +137,12 @@ CASE WHEN @key_of(@job) IS NOT NULL AND NOT @is_debounced(@job) THEN @successor_
     WHERE (SELECT later.meta ->> 'previous_run' FROM jobs_active AS later WHERE later.id = candidate.id) = @job.id::text
 )
 
--- time_note(seconds): the entry `reruns` of a job that was enqueued for a time: see Streak.enqueued_for. Null for null.
+-- time_note(seconds): the meta entry `reruns` that stores a job's original time, as in Streak.enqueued_for. Null without a time.
 nullif(jsonb_strip_nulls(jsonb_build_object('enqueued_for', @seconds)), '{}')
 
--- keeping_time(job, meta): the meta of a job whose scheduled_at is being overwritten. Its handler's save() may pass that time again.
--- An enqueue from SQL or by an older release hasn't noted it. If the job has the entry `reruns`, that one stays.
+-- keeping_time(job, meta): `meta` plus the job's scheduled_at, for a statement that overwrites that column. If the handler's
+-- save() enqueues the job for that time again, it must not run twice. An existing entry `reruns` wins, so this only affects
+-- jobs that were enqueued from SQL or by an older release.
 nullif(
     CASE
         WHEN @job.claims <= 1 AND @job.scheduled_at <> @job.created_at AND @has_key(@job)

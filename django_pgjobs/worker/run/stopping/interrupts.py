@@ -61,6 +61,7 @@ _HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
 _set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
 
 #: Django keeps the active language and time zone in these. Each has one lock for all threads.
+#: In newer versions of asgiref, ``Local()`` returns a private subclass, which has the methods.
 _LOCAL: Final = type(Local())
 
 _waiting: Final[dict[int, Interrupt]] = {}
