@@ -106,8 +106,8 @@ class _Uncap(_CapConfirmation):
         }
 
 
-CAP: Final = _Cap(permission=CHANGE_TENANT)
-UNCAP: Final = _Uncap(permission=CHANGE_TENANT)
+CAP: Final[_Cap] = _Cap(permission=CHANGE_TENANT)
+UNCAP: Final[_Uncap] = _Uncap(permission=CHANGE_TENANT)
 
 
 def describe_cap(tenant: str, most: int | None) -> str:

@@ -84,4 +84,4 @@ class _Resume(Confirmation[Paused]):
         return HttpResponseRedirect(url_of_overview(request))
 
 
-RESUME: Final = _Resume(permission=CHANGE_LIMIT)
+RESUME: Final[_Resume] = _Resume(permission=CHANGE_LIMIT)

@@ -89,8 +89,10 @@ def read_with_holds(
     late = [queue for queue in waiting if queue.queue_name in symptoms.occupancy]
     holds = list_holds(
         connection,
-        waiting={gate for jobs in blocked for gate in _overrides_of(jobs.gate)},
-        late={gate for jobs in filter(is_late, blocked) for gate in _overrides_of(jobs.gate)},
+        waiting_gates={gate for jobs in blocked for gate in _overrides_of(jobs.gate)},
+        late_gates={
+            gate for jobs in filter(is_late, blocked) for gate in _overrides_of(jobs.gate)
+        },
         # A queue's tenants don't include 0.
         waiting_tenants={0, *(tenant for queue in waiting for tenant in queue.tenants)},
         late_tenants={tenant for queue in late for tenant in queue.tenants},

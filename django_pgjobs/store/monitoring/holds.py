@@ -37,8 +37,8 @@ class StoredHold:
 def list_holds(
     connection: Executor,
     *,
-    waiting: Collection[str],
-    late: Collection[str],
+    waiting_gates: Collection[str],
+    late_gates: Collection[str],
     waiting_tenants: Collection[int],
     late_tenants: Collection[int],
     queues: Collection[str],
@@ -48,8 +48,8 @@ def list_holds(
 ) -> list[StoredHold]:
     """Return the pauses, and the caps that have late jobs."""
     params = {
-        "waiting": sorted(waiting),
-        "late": sorted(late),
+        "waiting_gates": sorted(waiting_gates),
+        "late_gates": sorted(late_gates),
         "waiting_tenants": sorted(waiting_tenants),
         "late_tenants": sorted(late_tenants),
         "queues": sorted(queues),

@@ -1,7 +1,7 @@
 -- observe/list_holds: list the paused limits, and the pauses and caps of tenants and keys, with who set them and why.
 --
--- waiting          text[]    the gates of limits and keys that have blocked jobs
--- late             text[]    those of them whose jobs are late
+-- waiting_gates    text[]    the gates of limits and keys that have blocked jobs
+-- late_gates       text[]    those of them whose jobs are late
 -- waiting_tenants  bigint[]  the tenants that have pending jobs
 -- late_tenants     bigint[]  those of them that have pending jobs in a late queue
 -- queues           text[]    the queues that have pending jobs
@@ -18,7 +18,7 @@ WITH overridden AS (
     FROM pgjobs_overridden_gates(@LIMIT_GATE, @end_of_gates(@LIMIT_GATE), %(walked)s::integer) AS found (gate)
     UNION
     SELECT found.gate
-    FROM unnest(%(waiting)s::text[]) AS asked (gate)
+    FROM unnest(%(waiting_gates)s::text[]) AS asked (gate)
     CROSS JOIN LATERAL pgjobs_overridden_gates(asked.gate, asked.gate || chr(1), 1) AS found (gate)
 ),
 -- Of a pause, only the 0 is kept: another number may be a customer's plan, with an audit entry of its own.
@@ -32,8 +32,8 @@ holds AS (
         FROM overridden
         CROSS JOIN LATERAL @limit_rule(overridden.gate) AS rule
         WHERE rule.is_key_paused
-            OR (overridden.gate = ANY (%(late)s::text[]) AND @is_key_capped(rule))
-        ORDER BY overridden.gate = ANY (%(waiting)s::text[]) DESC, overridden.gate
+            OR (overridden.gate = ANY (%(late_gates)s::text[]) AND @is_key_capped(rule))
+        ORDER BY overridden.gate = ANY (%(waiting_gates)s::text[]) DESC, overridden.gate
         LIMIT %(most)s::integer
     )
     UNION ALL
