@@ -71,9 +71,9 @@ class ArgumentExact(KeyTransformExact):
     """``payload__order_id=value``."""
 
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
-        if _is_expression(self.rhs):
-            return self.as_sql(compiler, connection)
         column, keys = _split(self.lhs, compiler)
+        if not keys or _is_expression(self.rhs):
+            return self.as_sql(compiler, connection)
         return _equals(column, keys, [self.rhs])
 
 
@@ -84,9 +84,9 @@ class ArgumentIn(KeyTransformIn):
     def as_postgresql(self, compiler: SQLCompiler, connection: BaseDatabaseWrapper) -> Any:
         is_plain = not _is_expression(self.rhs) and not any(map(_is_expression, self.rhs))
         values = [value for value in self.rhs if value is not None] if is_plain else []
-        if not values:
-            return self.as_sql(compiler, connection)
         column, keys = _split(self.lhs, compiler)
+        if not keys or not values:
+            return self.as_sql(compiler, connection)
         return _equals(column, keys, values)
 
 
@@ -125,7 +125,10 @@ def _is_arguments(value: Any) -> bool:
 
 
 def _split(expression: Any, compiler: SQLCompiler) -> tuple[Sql, list[str]]:
-    """Return the column of a lookup's left side, and the keys that follow it."""
+    """Return the column of a lookup's left side, and the keys that follow it.
+
+    There are no keys if Django has moved that side into a subquery, as it does beside a window.
+    """
     keys: list[str] = []
     while isinstance(expression, ArgumentTransform):
         keys.insert(0, expression.key_name)
@@ -141,7 +144,7 @@ def _equals(column: Sql, keys: Sequence[str], values: Sequence[Any]) -> Sql:
     typed = [{TYPED: form} for form in forms]
     found = _compare(_find(column, [keys]), "=", forms + typed)
     if all(to_data(value) == value for value in values):
-        # Only objects have notes. Without this second condition, an index on the argument works.
+        # Only objects have notes. An index on the argument can't serve a search of those.
         return found
     noted = _compare(_find(column, [[*keys, *_TO_DATA[-1]]]), "=", forms)
     return _join("OR", [found, _or_false(noted)])
@@ -174,7 +177,10 @@ def _part_contains(column: Sql, keys: Sequence[str], value: Any) -> Sql:
 
 
 def _has_durations(part: Sql, name: str, value: Any) -> list[Sql]:
-    """Containment ignores the order in an array, so it would take one day for one second."""
+    """Return a condition for the exact text of each timedelta in a value.
+
+    A timedelta is stored as an array, and containment ignores order. A day would match a second.
+    """
     if _plain_json(value):
         return []
     sql, params = part
@@ -211,7 +217,7 @@ def _encode(value: Any, name: str) -> Any:
 
 
 def _equal_values(value: Any) -> Iterator[Any]:
-    """Yield the likely spellings of a value. A form and the database don't return the same one."""
+    """Yield equal values that are stored differently, such as 12.5 and 12.50."""
     if isinstance(value, Decimal) and value.is_finite() and abs(value.adjusted()) < 2 * _PLACES:
         rounded = (Decimal(f"{value:.{places}f}") for places in range(_PLACES + 1))
         yield from (number for number in rounded if number == value)

@@ -11,7 +11,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from django.contrib.auth.models import Group
-from django.db.models import F, JSONField
+from django.db.models import F, JSONField, Q, Window
+from django.db.models.functions import RowNumber
 
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
@@ -72,6 +73,15 @@ def test_exclude_and_expressions_work_as_on_any_json_field(remind):
     copy = pickle.loads(pickle.dumps(jobs.filter(payload__value=8)))  # noqa: S301
     assert copy.all().get() == different
     assert type(ActiveJob._meta.get_field("payload")) is JSONField
+
+
+@pytest.mark.parametrize("lookup", [Q(payload__value=9), Q(payload__value__in=[9])])
+def test_a_filter_can_be_combined_with_one_on_a_window(remind, lookup):
+    first, _second, third = (remind.enqueue(value).id for value in (7, 8, 9))
+    jobs = ActiveJob.objects.annotate(row=Window(RowNumber(), order_by="pk"))
+
+    assert {job.pk for job in jobs.filter(Q(row=1) | lookup)} == {first, third}
+    assert {job.pk for job in jobs.filter(Q(row=1) & lookup)} == {third}
 
 
 @pytest.mark.parametrize(
