@@ -104,7 +104,7 @@ class _TenantAttribute(DeferredAttribute):
 
 
 class TenantIdField(TenantBase):
-    """A ``bigint`` that also takes a tenant's UUID or model instance, and stores its id."""
+    """A ``bigint`` that also takes a UUID, a string or a model instance, and stores its id."""
 
     descriptor_class = _TenantAttribute
 

@@ -150,9 +150,7 @@ def read_known_ids(after: int, limit: int) -> set[int]:
     """Return at least the next ``limit`` tenants with jobs, schedules or settings on a shard."""
     from ..store.monitoring.lists import list_past_tenants  # noqa: PLC0415
 
-    # No index of the unfinished jobs starts with the tenant.
-    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
-    ids = set(newest[:_READ_AT_MOST])
+    ids = read_active_ids()
     for model in (TenantConfig, CronSchedule, Quota):
         rows = model.objects.filter(tenant_id__gt=after).exclude(tenant_id=0).order_by("tenant_id")
         ids.update(rows.values_list("tenant_id", flat=True).distinct()[:limit])
@@ -163,6 +161,12 @@ def read_known_ids(after: int, limit: int) -> set[int]:
             break
         after = past[-1]
     return ids
+
+
+def read_active_ids() -> set[int]:
+    """Return the tenants of the newest unfinished jobs. No index starts with the tenant."""
+    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
+    return set(newest[:_READ_AT_MOST])
 
 
 def _ask_project(read: Callable[[Any], T]) -> T | None:

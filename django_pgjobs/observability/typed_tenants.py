@@ -1,7 +1,7 @@
 """Read a tenant that a person has typed: its id, its UUID, its name or its string key.
 
 Any text has a hash, so a string counts only if a tenant is known by it. Otherwise a typo would
-select no job and report success. ``text:acme`` is taken at its word.
+select no job and report success. ``text:acme`` is accepted without that check.
 """
 
 from __future__ import annotations
@@ -15,16 +15,13 @@ from ..conf import get_shards
 from ..definitions.registry import registry
 from ..definitions.tenancy.arguments import hashes_digits
 from ..exceptions import ShardUnavailable
-from ..models import ActiveJob, CompletedJob, CronSchedule, Quota, TenantConfig
+from ..models import CompletedJob, CronSchedule, Quota, TenantConfig
 from ..parsing.errors import ParseError, gettext_noop
 from ..parsing.tenants import tenant_of_text
 from ..shards import ask_each
-from .tenant_names import AmbiguousName, find_tenant, ids_of_model
+from .tenant_names import AmbiguousName, find_tenant, ids_of_model, read_active_ids
 
 TEXT_PREFIX: Final = "text:"
-
-#: The most unfinished jobs that are read. None of their indexes starts with the tenant.
-_READ_AT_MOST: Final = 100_000
 
 
 def read_tenant(text: str, among: Collection[int] | None = None) -> int:
@@ -95,5 +92,4 @@ def _has_rows(tenant_id: int) -> bool:
     for model in (TenantConfig, CronSchedule, Quota, CompletedJob):
         if model.objects.filter(tenant_id=tenant_id).exists():
             return True
-    newest = ActiveJob.objects.order_by("-pk").values_list("tenant_id", flat=True)
-    return tenant_id in newest[:_READ_AT_MOST]
+    return tenant_id in read_active_ids()

@@ -89,7 +89,7 @@ class Command(DatabaseCommand):
 
 
 def _tenant_with_key(given: object) -> int:
-    """Like ``tenant``, but keep a UUID or an instance's primary key for the job."""
+    """Like ``tenant``, but keep a UUID, a string or an instance's primary key for the job."""
     if not isinstance(given, str) and isinstance(keyed := keyed_tenant(given), HashedTenant):
         return keyed
     return with_entered_key(tenant(given), str(given))
