@@ -22,7 +22,7 @@ from tests.acceptance.jobs import (
 )
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def outcomes_of(processes, job_id):
@@ -36,6 +36,7 @@ def was_cancelled(gate, job_id):
     return gate.with_name(f"{gate.name}.cancelled.{job_id}").exists()
 
 
+@pytest.mark.slow
 def test_hundreds_of_handlers_run_at_the_same_time(processes, tmp_path):
     gate = tmp_path / "gate"
     jobs = enqueue_many(gated_async.prepare(gate=str(gate)) for _ in range(400))
@@ -68,6 +69,7 @@ def test_sync_and_async_jobs_share_a_queue(processes, tmp_path):
     processes.check_invariants([*waiting, *mixed])
 
 
+@pytest.mark.slow
 def test_cancelling_a_job_cancels_its_handler_alone(processes, tmp_path):
     gate = tmp_path / "gate"
     jobs = [gated_async.enqueue(gate=str(gate)).id for _ in range(3)]
@@ -86,6 +88,7 @@ def test_cancelling_a_job_cancels_its_handler_alone(processes, tmp_path):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.slow
 def test_a_lost_lease_cancels_its_handler_alone(processes, tmp_path):
     gate = tmp_path / "gate"
     jobs = [gated_async.enqueue(gate=str(gate)).id for _ in range(3)]
@@ -115,6 +118,7 @@ def test_a_lost_lease_cancels_its_handler_alone(processes, tmp_path):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.slow
 def test_a_handler_that_ignores_its_timeout_is_abandoned(processes, tmp_path):
     gate = tmp_path / "gate"
     job = stubborn_async.enqueue(gate=str(gate))
@@ -214,6 +218,7 @@ def test_a_worker_that_drains_lets_its_handlers_finish(processes, tmp_path):
     processes.check_invariants([*running, waiting], quiet=False)
 
 
+@pytest.mark.slow
 def test_at_the_deadline_handlers_are_cancelled_and_their_jobs_requeued(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated_async.enqueue(gate=str(gate)).id

@@ -6,7 +6,7 @@ import pytest
 
 from tests.acceptance.hosts import Project, exhaustive
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 JOBS = """
 import os, signal, subprocess, threading
@@ -99,6 +99,7 @@ def run(tables, tmp_path, conninfo):
     return run
 
 
+@pytest.mark.slow
 def test_a_worker_returns_and_undoes_its_changes_each_time(run):
     run(
         """
@@ -112,6 +113,7 @@ join_threads()
     )
 
 
+@pytest.mark.slow
 def test_a_script_exits_with_the_code_of_a_failure(run):
     run(
         """

@@ -17,7 +17,7 @@ from tests.own_server import insert_job, migrated_server
 from tests.tiers import sample
 from tools import postgres
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 HOUR = 3600
 HAS_REAPED = (
@@ -58,6 +58,7 @@ def set_clock(server, offset):
     new.replace(server.data_dir / "offset")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("successor", sample(["standby", "new", "once"]))
 def test_a_forward_jump_takes_no_job_from_a_healthy_worker(
     own_server, own_processes, tmp_path, successor

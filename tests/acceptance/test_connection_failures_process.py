@@ -74,6 +74,7 @@ def test_a_worker_recovers_from_unresponsive_connections(processes):
     assert "the server has not responded for" in worker.output()
 
 
+@pytest.mark.exhaustive
 def test_a_worker_outlives_a_standby_that_is_read_only_for_a_while(processes, tmp_path):
     name = processes.connection.info.dbname
     gate = tmp_path / "gate"
@@ -97,6 +98,7 @@ def test_a_worker_outlives_a_standby_that_is_read_only_for_a_while(processes, tm
     processes.check_invariants([event.job_id for event in processes.events("end")])
 
 
+@pytest.mark.exhaustive
 def test_a_worker_waits_for_connections_when_there_are_none_left(role, processes, tmp_path):
     processes.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 2")
     address = url_of(processes.connection, role=role)

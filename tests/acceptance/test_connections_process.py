@@ -12,7 +12,7 @@ from tests.acceptance.workers import PURPOSES, STANDBY
 from tests.fix_database import url_of
 from tests.fix_workers import running_processes, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 COUNT = "SELECT count(*) FROM pg_stat_activity WHERE usename = %s"
 
@@ -44,6 +44,7 @@ def limited(role, connection, tmp_path):
         yield processes
 
 
+@pytest.mark.slow
 def test_a_worker_uses_the_documented_number_of_connections(limited, role, tmp_path):
     """Three of its own, and one for each handler that uses the ORM."""
     worker = limited.worker("--concurrency", "3")

@@ -45,6 +45,7 @@ def test_a_checkpointing_job_survives_five_deploys_with_an_early_sigkill(process
     assert CompletedJob.objects.get().attempt == 1
 
 
+@pytest.mark.exhaustive
 def test_a_worker_that_stops_itself_excuses_nothing_even_after_a_signal(processes):
     job = enqueue(f"{JOBS}.export", pages=2)
     worker = processes.worker()
@@ -73,6 +74,7 @@ def test_jobs_whose_programs_get_the_signal_first_are_requeued(processes, tmp_pa
     assert list(ActiveJob.objects.values_list("status", "attempt")) == [("pending", 0)] * 3
 
 
+@pytest.mark.exhaustive
 def test_sigkill_may_reach_a_program_before_its_supervised_worker(processes, tmp_path):
     enqueue("convert.threads", path=str(tmp_path / "program"))
     supervisor = processes.worker("--processes", "2")

@@ -43,6 +43,7 @@ def test_a_drained_worker_finishes_its_jobs_and_claims_nothing_until_resumed(pro
     assert processes.wait_for_start(quick.enqueue().id) == worker.pid
 
 
+@pytest.mark.exhaustive
 def test_a_worker_keeps_draining_when_the_list_of_workers_is_lost(processes):
     """As after a crash of the server, which empties unlogged tables."""
     worker = processes.worker()
@@ -92,6 +93,7 @@ def test_jobs_of_a_suspended_worker_run_elsewhere_and_count_once(processes, tmp_
     processes.check_invariants([job.id], quiet=False)
 
 
+@pytest.mark.exhaustive
 def test_a_responsive_worker_keeps_its_jobs(processes, settings, tmp_path):
     # A heartbeat may be a minute late, and the lease is too old to count as freshly renewed.
     settings.PGJOBS = {

@@ -11,7 +11,7 @@ from django_pgjobs.models.internal import EnvironmentMark
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 REMEDY = "pgjobs_adopt_copy"
 
@@ -37,6 +37,7 @@ def name_site(processes, name):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"ENVIRONMENT": name})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [["pgjobs_worker"], ["shell", "-c", EMBEDDED]], ids=["command", "embedded"]
 )

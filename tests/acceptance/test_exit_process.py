@@ -22,9 +22,10 @@ from tests.acceptance.jobs import (
 from tests.fix_workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("definition", "exit_code"),
     sample([(fork_and_return, 0), (fork_and_exit, 7), (fork_and_return_async, 0)]),
@@ -42,6 +43,7 @@ def test_a_fork_of_the_worker_exits_when_the_handler_returns(processes, definiti
     processes.check_invariants([job_id])
 
 
+@pytest.mark.slow
 def test_what_a_handler_leaves_behind_does_not_keep_the_process(processes):
     job_id = stay_behind.enqueue().id
     worker = processes.worker()

@@ -15,7 +15,7 @@ from tests.fix_workers import PATIENCE, state_of, wait_until
 
 from . import hung_jobs as jobs
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 SECRET = "DE89-3704-0044"
 
@@ -43,6 +43,7 @@ def sessions_with_locks(processes):
     )
 
 
+@pytest.mark.slow
 def test_a_hung_job_shows_its_stack_and_is_stopped_in_every_pool(processes, start_worker):
     hung = {one.enqueue(secret=SECRET).id: one.definition for one in jobs.WAITING}
     worker = start_worker()
@@ -67,6 +68,7 @@ def test_a_hung_job_shows_its_stack_and_is_stopped_in_every_pool(processes, star
     assert "job failed" not in worker.output()
 
 
+@pytest.mark.slow
 def test_a_force_stop_ends_queries_and_transactions(processes, start_worker):
     ids = [one.enqueue().id for one in [*jobs.LOCKING, jobs.lock_own_row, jobs.poll]]
     start_worker()

@@ -17,9 +17,10 @@ from tests.acceptance.fork_jobs import (
 from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [

@@ -16,6 +16,7 @@ def job_modules(processes):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
 
 
+@pytest.mark.exhaustive
 def test_a_handler_that_holds_the_locks_of_logging_is_abandoned(processes):
     job = jobs.block_logging.enqueue()
 

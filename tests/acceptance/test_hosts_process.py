@@ -12,7 +12,7 @@ from tests.acceptance.hosts import FILES, JOBS, Project, exhaustive
 from tests.fix_database import database
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -20,6 +20,7 @@ def project(tables, tmp_path, conninfo):
     return Project(tmp_path, conninfo)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
@@ -80,6 +81,7 @@ def spin():
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("patch", "command"),
     [

@@ -29,6 +29,7 @@ def test_the_slot_of_a_killed_worker_comes_back(processes, tmp_path):
     processes.check_invariants([held.id, following.id])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("status", "enqueue"),
     sample(

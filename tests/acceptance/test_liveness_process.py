@@ -18,7 +18,7 @@ from tests.fix_database import url_of
 from tests.fix_workers import PATIENCE, ROOT, running_processes, state_of, wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 MANIFEST = ROOT / "example_project" / "deploy" / "kubernetes.yaml"
 
@@ -51,6 +51,7 @@ def let_pass_an_hour(file) -> None:
     os.utime(file, (file.stat().st_mtime - 3600,) * 2)
 
 
+@pytest.mark.slow
 def test_a_worker_whose_interpreter_is_blocked_fails_the_probe(processes, alive, gate):
     """It cannot notice that itself."""
     job_id = freeze.enqueue(gate=str(gate)).id
@@ -97,6 +98,7 @@ def test_a_suspended_process_fails_the_probe(processes, alive):
     wait_until(lambda: probe(alive), "it lives again")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", sample(COMMANDS))
 def test_a_process_without_its_database_passes_the_probe(connection, tmp_path, alive, command):
     """A restart would not bring it back."""

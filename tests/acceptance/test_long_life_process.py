@@ -10,7 +10,7 @@ from django_pgjobs import enqueue_many
 from tests.acceptance.jobs import ask_often, gated, hog
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 SHORT_LEASE = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
 
@@ -24,6 +24,7 @@ def resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
 
 
+@pytest.mark.slow
 def test_a_cpu_bound_handler_costs_no_job_its_lease(processes, tmp_path):
     """In a thread of the worker, next to its heartbeat and to other handlers."""
     gate = tmp_path / "gate"

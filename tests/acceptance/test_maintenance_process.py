@@ -14,7 +14,7 @@ from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 MINUTE = timedelta(minutes=1)
 YEAR = timedelta(days=366)
@@ -29,6 +29,7 @@ TABLES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("table", TABLES)
 def test_the_next_maintenance_process_completes_the_work_of_a_killed_one(
     processes, connect, table
@@ -117,6 +118,7 @@ def test_a_second_signal_does_not_wait_for_the_step_under_way(slow_step, process
     processes.connection.execute(END)
 
 
+@pytest.mark.slow
 def test_a_worker_with_the_name_of_a_dead_one_does_not_keep_its_jobs(processes, tmp_path):
     """As in containers: the same host name and process id after each restart."""
     processes.environment["PGJOBS_TEST_IDENTITY"] = "host 1"

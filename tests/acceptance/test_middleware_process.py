@@ -34,6 +34,7 @@ def test_middleware_is_around_the_handlers_of_every_pool(processes):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.exhaustive
 def test_a_worker_does_not_start_with_invalid_middleware(processes):
     configure(processes, "absent")
 

@@ -126,6 +126,7 @@ def test_the_night(processes, says, fix, tmp_path):
     says()
 
 
+@pytest.mark.exhaustive
 def test_a_transaction_left_open_is_reported(processes, says, fix, connect, monkeypatch):
     processes.maintenance()
     says()

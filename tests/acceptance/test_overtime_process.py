@@ -42,6 +42,7 @@ def test_the_default_timeout_counts_from_the_latest_progress(processes):
     assert CompletedJob.objects.filter(status="completed").count() == len(spared)
 
 
+@pytest.mark.exhaustive
 def test_progress_extends_nothing_without_the_setting(processes):
     job = jobs.in_thread.enqueue(sign="progress")
 

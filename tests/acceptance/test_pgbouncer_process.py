@@ -18,7 +18,7 @@ from tests.fix_pgbouncer import session_state
 from tests.fix_workers import running_processes, wait_until
 from tools.pgbouncer import PgBouncer
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -37,6 +37,7 @@ def serializable(connection):
     connection.execute(f"{alter} RESET ALL")
 
 
+@pytest.mark.slow
 def test_nothing_is_left_in_the_sessions_of_the_pool(pooled, pooled_url, tmp_path):
     """Claims of all kinds, gates of all kinds, maintenance, a cancellation."""
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=2)
@@ -97,6 +98,7 @@ def test_another_isolation_level_by_default_does_not_matter(
         processes.check_invariants(enqueued)
 
 
+@pytest.mark.slow
 def test_a_worker_that_dies_loses_nothing(pooler, connection, tmp_path):
     environment = {"PGJOBS_TEST_SETTINGS": json.dumps({"LISTEN": False})}
     gate = tmp_path / "gate"

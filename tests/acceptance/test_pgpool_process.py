@@ -19,7 +19,7 @@ from tests.own_server import migrated_server
 from tools.debian import ProgramError
 from tools.pgpool import find_pgpool, running_pgpool
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -96,6 +96,7 @@ def test_a_force_stop_through_pgpool_spares_the_session_of_an_older_worker(proce
     assert processes.status_of(job.id) == "cancelled"
 
 
+@pytest.mark.slow
 def test_writes_that_look_like_reads_reach_the_primary(processes):
     settings = {"allow_sql_comments": "on", "write_function_list": "some_other_function"}
     with (

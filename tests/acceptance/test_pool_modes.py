@@ -12,7 +12,7 @@ from tests.acceptance.pool_mode_jobs import count_users
 from tests.fix_pgbouncer import Balancer, session_state
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def start_worker(processes, *options, **settings):

@@ -31,7 +31,7 @@ from tests.acceptance.jobs import (
 from tests.acceptance.workers import is_gone, result_of
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 QUEUE = ("--queues", "apart", "--process-concurrency", "2")
 
@@ -65,6 +65,7 @@ def test_a_job_that_asks_for_it_runs_in_a_process_of_its_own(processes, tmp_path
     processes.check_invariants([apart.id, together.id])
 
 
+@pytest.mark.slow
 def test_all_handlers_of_a_worker_may_run_in_processes(processes):
     worker = processes.worker("--pool", "processes", "--process-concurrency", "2")
     jobs = [quick.enqueue(number=number).id for number in range(50)]
@@ -78,6 +79,7 @@ def test_all_handlers_of_a_worker_may_run_in_processes(processes):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("way", "message"),
     [
@@ -145,6 +147,7 @@ def test_a_handler_that_holds_the_gil_keeps_its_lease(processes, tmp_path):
     processes.check_invariants([job.id])
 
 
+@pytest.mark.slow
 def test_a_handler_that_runs_too_long_gets_its_timeout(processes):
     processes.worker(*QUEUE)
     job = too_slow.enqueue()
@@ -156,6 +159,7 @@ def test_a_handler_that_runs_too_long_gets_its_timeout(processes):
     assert "in too_slow" in traceback_of(processes, job.id)
 
 
+@pytest.mark.slow
 def test_a_handler_that_does_not_end_is_killed_with_all_it_has_started(processes, tmp_path):
     gate = tmp_path / "gate"
     processes.worker(*QUEUE, durations={"TIMEOUT_GRACE": 1.0})
@@ -203,6 +207,7 @@ def test_a_handler_sees_that_its_job_was_cancelled(processes):
     assert "was killed" not in worker.output()
 
 
+@pytest.mark.slow
 def test_a_handler_whose_lease_is_lost_is_killed_and_no_other(processes, tmp_path):
     gate = tmp_path / "gate"
     worker = processes.worker(*QUEUE, durations={"TIMEOUT_GRACE": 0.5})
@@ -247,6 +252,7 @@ def test_a_program_that_a_handler_starts_can_be_stopped(processes):
     assert result_of(processes, job.id) == -signal.SIGTERM
 
 
+@pytest.mark.slow
 def test_jobs_running_at_the_deadline_are_killed_and_requeued_uncounted(processes, tmp_path):
     worker = processes.worker(*QUEUE, durations={"SHUTDOWN_TIMEOUT": 0.2})
     job = hold_interpreter.enqueue(gate=str(tmp_path / "gate"))
@@ -262,6 +268,7 @@ def test_jobs_running_at_the_deadline_are_killed_and_requeued_uncounted(processe
     processes.check_invariants([job.id], quiet=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "handler", [gated_apart, pytest.param(hold_interpreter, marks=pytest.mark.exhaustive)]
 )
@@ -282,6 +289,7 @@ def test_a_worker_that_is_killed_leaves_no_process_behind(processes, tmp_path, h
     processes.check_invariants([job.id])
 
 
+@pytest.mark.slow
 def test_an_atomic_job_has_its_effect_once_whenever_its_process_dies(processes, tmp_path):
     processes.connection.execute("CREATE TABLE effects (job_id bigint NOT NULL)")
     try:

@@ -13,7 +13,7 @@ from tests import factories
 from tests.fix_workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 JOBS = """
     from django_pgjobs import job
@@ -121,6 +121,7 @@ def drain_for_version_2(processes, project, worker, gate):
     return job
 
 
+@pytest.mark.slow
 def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_new(
     processes, project, reloading, tmp_path
 ):

@@ -15,7 +15,7 @@ from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -25,6 +25,7 @@ def worker(processes):
     return processes.worker(durations={"LEASE_DURATION": 600, "TIMEOUT_GRACE": 600})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pool", "timeout"), sample([("threads", None), ("async", 0.5), ("processes", 0.5)])
 )

@@ -9,7 +9,7 @@ from tests.acceptance.jobs import bystander
 from tests.fix_workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 POOLS = ["threads", "processes", "async"]
 
@@ -56,6 +56,7 @@ def test_the_connections_of_a_handlers_threads_return_to_the_pool(processes, poo
     assert f"name=slots.{pool} count=2" in worker.output()
 
 
+@pytest.mark.slow
 def test_a_worker_holds_one_suspect_at_a_time(processes, tmp_path):
     gate = tmp_path / "gate"
     ids = [bystander.enqueue(gate=str(gate)).id for _ in range(3)]

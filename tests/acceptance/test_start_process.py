@@ -15,7 +15,7 @@ import pytest
 from tests.fix_workers import PATIENCE, ROOT, wait_until
 from tools.postgres import PostgresServer
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -63,6 +63,7 @@ def worker(server, tmp_path):
         process.wait(PATIENCE)
 
 
+@pytest.mark.slow
 def test_it_starts_when_the_server_comes_up(server, worker):
     process, log = worker
 

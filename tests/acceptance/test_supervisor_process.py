@@ -11,7 +11,7 @@ from tests.acceptance.jobs import gated, quick
 from tests.acceptance.workers import is_gone
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -28,6 +28,7 @@ def workers_of(processes):
     return {pid for (pid,) in rows}
 
 
+@pytest.mark.slow
 def test_sigterm_drains_all_workers(processes, supervisor, tmp_path):
     gate = tmp_path / "gate"
     jobs = [gated.enqueue(gate=str(gate)).id for _ in range(4)]
@@ -48,6 +49,7 @@ def test_sigterm_drains_all_workers(processes, supervisor, tmp_path):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.slow
 def test_a_worker_that_is_killed_is_replaced_and_its_job_runs_again(
     processes, supervisor, tmp_path
 ):

@@ -12,7 +12,7 @@ from tests import factories
 from tests.app import tasks
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 LINE = re.compile(r"Task id=(\d+) path=(\S+) state=(\w+)")
 
@@ -33,6 +33,7 @@ def states(process, result):
     return [state for task, _, state in LINE.findall(process.output()) if task == result.id]
 
 
+@pytest.mark.slow
 def test_a_worker_finds_tasks_that_it_has_not_imported(processes):
     worker = processes.worker()
 
@@ -88,6 +89,7 @@ def test_a_worker_that_reports_a_crash_keeps_no_connection(processes):
     wait_until(lambda: processes.value(left, others) == 0, "no connection of Django's is left")
 
 
+@pytest.mark.slow
 def test_maintenance_reports_a_task_whose_worker_has_died(processes):
     result = tasks.hang.using(backend="reports").enqueue()
     maintenance, worker = processes.maintenance(), processes.worker()

@@ -15,7 +15,7 @@ from tests.chaos.proxy import Proxy
 from tests.fix_workers import wait_until
 from tests.tiers import sample
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -40,6 +40,7 @@ def test_they_can_be_stopped(through, proxy, command):
     assert process.wait() == 0
 
 
+@pytest.mark.slow
 def test_they_start_when_the_network_is_back(through, proxy):
     process = through.start("pgjobs_worker")
     wait_until(lambda: proxy.connections, "it has connected")

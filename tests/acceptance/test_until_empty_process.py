@@ -14,7 +14,7 @@ from tests.acceptance.jobs import enqueue_late, quick
 from tests.app.jobs import fail, noop
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.mark.quick
@@ -34,6 +34,7 @@ def test_a_worker_ends_when_no_job_is_left_that_could_run_now(processes):
     assert left == [(later.id,), (paused.id,)]
 
 
+@pytest.mark.slow
 def test_the_exit_code_says_that_a_job_has_died(processes):
     quick.enqueue()
     fail.using(max_attempts=1).enqueue()
@@ -43,6 +44,7 @@ def test_the_exit_code_says_that_a_job_has_died(processes):
     assert worker.wait() == 5, worker.output()
 
 
+@pytest.mark.slow
 def test_it_gives_up_on_a_database_that_is_down(processes):
     with socket.socket() as refusing:
         refusing.bind(("127.0.0.1", 0))

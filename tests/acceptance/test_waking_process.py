@@ -15,7 +15,7 @@ from tests.fix_workers import wait_until
 from tests.own_server import insert_job
 from tests.worker.claims import configure
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 #: Their next poll would be in five minutes.
 HARDLY_POLLS = {"POLL_INTERVAL": 300.0}
@@ -28,6 +28,7 @@ BACKENDS = """
 """
 
 
+@pytest.mark.slow
 def test_a_bulk_insert_keeps_every_slot_of_every_worker_busy(processes, tmp_path):
     for _ in range(2):
         processes.worker("--concurrency", "4", durations=HARDLY_POLLS)
@@ -67,6 +68,7 @@ def test_a_worker_is_woken_only_for_what_it_has_room_for(processes, tmp_path):
     wait_until(lambda: is_idle_for("default"), "it is idle again")
 
 
+@pytest.mark.slow
 def test_a_worker_finds_its_jobs_without_a_notification(processes):
     """As when the notification got lost, or was never sent."""
     processes.worker()
@@ -100,6 +102,7 @@ def test_a_worker_that_does_not_listen_finds_its_jobs(processes):
     assert processes.connection.execute(BACKENDS, ["pgjobs listen %"]).fetchall() == []
 
 
+@pytest.mark.slow
 def test_an_idle_worker_recovers_when_its_backends_are_terminated(processes):
     worker = processes.worker(durations=HARDLY_POLLS)
     processes.wait_for_sleepers(1)
@@ -115,6 +118,7 @@ def test_an_idle_worker_recovers_when_its_backends_are_terminated(processes):
     assert processes.events("end")[0].pid == worker.pid
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.exhaustive), 2])
 def test_a_tenant_at_its_cap_continues_when_an_attempt_ends(processes, workers):
     configure(processes.connection, 7, cap=2)
@@ -128,6 +132,7 @@ def test_a_tenant_at_its_cap_continues_when_an_attempt_ends(processes, workers):
     processes.check_invariants([job.id for job in jobs])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.exhaustive), 2])
 def test_blocked_jobs_continue_when_an_attempt_ends(processes, workers):
     for _ in range(workers):

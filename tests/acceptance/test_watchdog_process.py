@@ -15,9 +15,10 @@ from tests.acceptance.jobs import (
 )
 from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("thread", "error", "work"),
     [
@@ -52,6 +53,7 @@ def test_a_worker_exits_when_one_of_its_threads_dies(processes, thread, error, w
     processes.check_invariants(jobs)
 
 
+@pytest.mark.slow
 def test_a_worker_exits_when_its_heartbeat_hangs(processes, tmp_path):
     gate = tmp_path / "gate"
     job_id = gated.enqueue(gate=str(gate)).id

@@ -18,7 +18,7 @@ from tests.tiers import sample
 
 __all__ = ["received"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.fixture
@@ -63,6 +63,7 @@ def assert_resolved_once(watchers, received):
     assert events == [(received[0].id, False), (received[0].id, True)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("hosts", "failures"), [("aaa", 2), ("a", 0), ("bcd", 2), (["read-only"], 2)]
 )
@@ -78,6 +79,7 @@ def test_a_replacement_resolves_the_alert(start, connection, received, hosts, fa
     assert_resolved_once(others, received)
 
 
+@pytest.mark.slow
 def test_a_switchover_sends_no_alert(start, connection, received, settings):
     # The outage can't last three of these.
     settings.PGJOBS = {**settings.PGJOBS, "ALERT_INTERVAL": timedelta(minutes=5)}
@@ -135,6 +137,7 @@ def test_a_database_that_starts_late_is_no_outage(start, connection, received):
     assert received == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "command",
     sample(

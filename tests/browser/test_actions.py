@@ -77,7 +77,7 @@ def answer_and_press(page, button):
             control.press("Enter")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_form_is_saved(visitor, pages):
     page = visitor.open(pages["form tenant"])
 
@@ -88,7 +88,7 @@ def test_a_form_is_saved(visitor, pages):
     assert TenantConfig.objects.get(pk=1).max_concurrent_jobs == 3
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_job_is_cloned_with_other_arguments(visitor):
     job = factories.completed_job(payload={"number": 1})
     page = visitor.open(f"{ADMIN}completedjob/{job.pk}/change/")

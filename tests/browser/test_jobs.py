@@ -28,7 +28,7 @@ def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
     assert ActiveJob.objects.get().pk == job.pk
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_page_of_a_job_follows_it_while_it_is_open(visitor):
     job = factories.pending_job()
     page = visitor.open(f"{JOBS}{job.pk}/change/")
@@ -44,7 +44,7 @@ def test_the_page_of_a_job_follows_it_while_it_is_open(visitor):
     expect(page.locator("#state")).to_contain_text("Completed")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_one_checkbox_selects_all_jobs_on_a_page(visitor):
     factories.pending_jobs(3)
     page = visitor.open(f"{JOBS}?status=pending")

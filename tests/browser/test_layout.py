@@ -55,7 +55,7 @@ def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, name
     assert faults == []
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch):
     monkeypatch.setattr("django_pgjobs.admin.common.timeouts.LONGEST", "0")
     page = visitor.open("/admin/")
@@ -63,7 +63,7 @@ def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch)
     expect(page.locator(f"th a[href='{pages['overview']}']")).to_contain_text("problems")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_first_job_is_on_the_first_screen_of_a_phone(visitor, pages):
     page = visitor.open(pages["jobs failed"], width=390)
 

@@ -37,7 +37,7 @@ def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     expect(queues).to_contain_text("paused")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_time_turns_red_when_the_server_does_not_respond(visitor):
     page = visitor.open(OVERVIEW)
     alarm = re.compile("pg-alarm")

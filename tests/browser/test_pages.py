@@ -53,7 +53,7 @@ def test_every_page_is_accessible(visitor, pages, *, width, dark, names, subtest
             check_accessibility(page)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("is_draining", [False, True])
 def test_a_pod_fits_a_german_phone(visitor, settings, is_draining):
     settings.LANGUAGE_CODE = "de"
@@ -66,7 +66,7 @@ def test_a_pod_fits_a_german_phone(visitor, settings, is_draining):
     assert not has_overflow(page)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
     page = visitor.open(pages["confirm redrive"])
 
@@ -76,7 +76,7 @@ def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
     assert page.locator("form[action$='/logout/']").count()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("theme", "chosen"),

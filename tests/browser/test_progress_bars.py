@@ -9,7 +9,7 @@ from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
 from tests.browser.viewing import LISTEN, finish
 
-pytestmark = [pytest.mark.slow, pytest.mark.urls("tests.output.repeats")]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.urls("tests.output.repeats")]
 
 
 @pytest.fixture
@@ -19,6 +19,7 @@ def page(visitor):
     return page
 
 
+@pytest.mark.slow
 def test_a_page_that_enqueued_is_not_reloaded(page):
     page.goto("/enqueue/id")
 

@@ -22,7 +22,7 @@ CLIPPED_OR_COVERED = """controls => controls.filter(one => one.checkVisibility()
 
 
 @pytest.mark.skipif(not (IS_COMPLETE or has_theme()), reason="Needs a theme or make browser.")
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(900)
 def test_controls_are_usable(visitor, pages, subtests, monkeypatch):
     monkeypatch.setattr(list_page, "PAGE", 6)

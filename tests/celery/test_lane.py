@@ -164,7 +164,7 @@ def test_a_job_that_needs_a_row_stays_in_postgresql(lane, declare):
     assert (results(), lane.waiting()) == (["here"] * 12, 0)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @with_redis
 @pytest.mark.usefixtures("shards")
 def test_a_job_leaves_with_the_commit_of_its_shard_and_comes_back_to_it(lane):
@@ -225,7 +225,7 @@ def test_a_queue_is_handed_over_whole_and_taken_back(lane, processes):
 
 
 @with_each
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_job_that_fails_in_celery_is_retried_in_postgresql(lane, processes):
     for how in ("raise", "kill"):
         send(misbehave_in_celery.using(tenant=7, tags=["vip"]).prepare(how, secret=how))
@@ -242,7 +242,7 @@ def test_a_job_that_fails_in_celery_is_retried_in_postgresql(lane, processes):
 
 
 @with_redis
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_job_outlasts_the_loss_of_the_database_connection(lane, processes):
     processes.environment |= {"PGJOBS_TEST_DEBUG": "1", "PGAPPNAME": lane.name}
     lane.start_celery()
@@ -275,7 +275,7 @@ def test_jobs_stay_while_the_broker_is_down(lane, caplog):
 
 
 @with_redis
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_frozen_broker_does_not_hang_an_app_without_transport_options(lane):
     lane.app.conf.broker_transport_options = {}
     send(echo.prepare(1))
@@ -329,7 +329,7 @@ def test_a_retry_that_the_broker_refuses_requeues_the_message(lane):
 
 
 @with_rabbitmq
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_job_is_not_lost_after_its_queue_was_deleted(lane):
     send(echo.prepare(1))
     with lane.app.connection() as connection:
@@ -341,7 +341,7 @@ def test_a_job_is_not_lost_after_its_queue_was_deleted(lane):
 
 
 @with_rabbitmq
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_jobs_stay_during_a_memory_alarm(lane):
     lane.app.conf.broker_transport_options = {"socket_timeout": 1}
 

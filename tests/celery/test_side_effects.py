@@ -109,7 +109,7 @@ def test_only_deployment_checks_and_workers_need_the_libraries_of_tasks(in_proje
     assert output == ["False", "pgjobs.E040", "prepared", "True"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("action", ["Worker(options, registry)", "parameters_of('unknown')"])
 def test_only_workers_and_erasure_run_the_receivers_of_import_modules(in_project, action):
     program = f"""
@@ -131,7 +131,7 @@ def test_only_workers_and_erasure_run_the_receivers_of_import_modules(in_project
     assert in_project(program) == ["shop.chores.work", "shop.listed.work", "prepared", "True"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_deployment_checks_add_the_problems_of_tasks(in_project):
     program = """
     app.conf.task_protocol = 1

@@ -10,7 +10,7 @@ from tests.celery.suite.running import Setup, run_suite
 from tests.programs import require_program
 from tools.upstream_tests import FetchError, find_tests
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 #: Every supported version of Celery has these, and none sleeps or has a short timeout.
 TESTS = (

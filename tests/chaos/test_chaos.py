@@ -52,6 +52,7 @@ def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     assert verdict.figures["attempts that did not succeed"]["lost"] > 0
 
 
+@pytest.mark.exhaustive
 def test_killed_workers_apply_each_atomic_step_once(tmp_path):
     verdict = run_step_kills(tmp_path, workflows=200, kills=3, milliseconds=100)
 

@@ -149,7 +149,7 @@ class Image:
         self.command = json.loads(rest)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_the_steps_of_the_image_make_a_worker(processes, tmp_path):
     image = Image(tmp_path / "image", ROOT)

@@ -12,7 +12,7 @@ from tools.pgbouncer import PgBouncer
 
 from .reader import Reader, quickstart_blocks, wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 MODELS = """
 from django.db import models

@@ -89,7 +89,7 @@ def test_no_worker(follow, health):
     assert not ActiveJob.objects.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_no_maintenance(follow, health):
     factories.scheduled_job(due_in=-HOUR)
     vitals = health().vitals
@@ -130,7 +130,7 @@ def test_blocked_jobs(follow, health):
     assert "'bank'" in follow("Jobs are blocked by a limit, a group or another job", _4711=job.id)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_dead_jobs(follow, health):
     job = factories.dead_job(job_name="shop.jobs.bill")
     assert len(reported(health(), Subject.DEAD_JOBS)) == 1
@@ -142,7 +142,7 @@ def test_dead_jobs(follow, health):
     assert ActiveJob.objects.get().status == JobStatus.PENDING
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_jobs_that_must_not_run(follow):
     factories.pending_jobs(3, job_name="shop.jobs.bill")
     other = factories.pending_job()
@@ -185,7 +185,7 @@ def test_jobs_that_wait_for_newer_code(follow):
     assert ActiveJob.objects.get().scheduled_at <= factories.server_now()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_an_open_breaker(follow, health, declare):
     @declare(breaker="bank")
     def charge() -> None: ...
@@ -202,7 +202,7 @@ def test_an_open_breaker(follow, health, declare):
     assert "They are down." in printed
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_locked_tables(follow, connect, capsys):
     with closing(connect(autocommit=False)) as migration:
         migration.execute("LOCK jobs_active")
@@ -217,7 +217,7 @@ def test_locked_tables(follow, connect, capsys):
         assert f"SELECT pg_terminate_backend({migration.info.backend_pid});" in printed
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_restored_backup(follow, connection):
     entry = "Restoring the database from a backup"
     kept, lost = (quick.using(queue="payments").enqueue() for _ in range(2))

@@ -56,6 +56,7 @@ def write(path, code, *, is_appended=False):
         file.write(f"\n\n{code}")
 
 
+@pytest.mark.exhaustive
 def test_the_examples_pass_with_django(project):
     assert "\nOK\n" in project("manage.py", "test", "--noinput")
 

@@ -34,7 +34,7 @@ from home.models import HomePage
 print("found", HomePage.objects.search("quijote").count())
 """
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.mark.timeout(600)

@@ -14,7 +14,7 @@ from tests.example.databases import database
 
 __all__ = ["database"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_the_page_shows_the_text_once(chromium, database, monkeypatch):

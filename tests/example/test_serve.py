@@ -67,6 +67,7 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     assert shop.wait(timeout=30) == 0
 
 
+@pytest.mark.exhaustive
 def test_an_import_shows_its_progress_and_sends_one_email(shop, database):
     (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
     (logs,) = read_until(shop.stdout, r"Its logs +(\S+)/")

@@ -117,13 +117,13 @@ def test_a_script_is_not_asked(terminal, options, streams):
     assert not ActiveJob.objects.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_pausing_an_unknown_queue_asks_before_any_is_paused(terminal):
     assert terminal("pgjobs_pause", "default", "defualt").answer("no") == 1
     assert not QueueConfig.objects.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_ctrl_c_ends_a_progress_bar_and_says_what_was_done(terminal):
     for _ in range(4):
         factories.dead_job()
@@ -159,7 +159,7 @@ def test_ctrl_c_lets_a_batch_finish_unless_it_is_pressed_twice():
     assert finished == [1]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_health_is_text_on_a_terminal_and_json_elsewhere(terminal, capsys):
     factories.pending_job(queue_name="mail")
 
@@ -173,7 +173,7 @@ def test_health_is_text_on_a_terminal_and_json_elsewhere(terminal, capsys):
     assert json.loads(capsys.readouterr().out)["is_healthy"] is False
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_health_prints_json_to_a_terminal_on_request(terminal):
     shown = terminal("pgjobs_health", "--json")
 
@@ -189,7 +189,7 @@ def test_only_a_running_job_has_a_stack(tables):
         run("pgjobs_show", job.id, "--stack")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.worker()
@@ -201,7 +201,7 @@ def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
     assert "wait_for_gate" in text.partition("stack:")[2]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("end", [pytest.param(b"\n", marks=pytest.mark.exhaustive), b"\x04"])
 def test_erasure_prompts_for_texts_and_can_still_ask(terminal, end):
     factories.pending_job(payload={"to": "jane@example.com"})

@@ -17,7 +17,7 @@ from tests.outages.event_jobs import charge, decline
 from tests.own_server import insert_job, make_synchronous, migrated_server
 from tests.releases.sites import Site
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 SETTINGS = {"JOB_MODULES": ["tests.outages.event_jobs"]}
 ENDS = "SELECT id, status::text, attempt, error_message FROM jobs_completed"
@@ -84,6 +84,7 @@ def assert_applied_once_in_one_attempt(site, job_id):
     assert site.execute("SELECT job_id FROM effects").fetchall() == [(job_id,)]
 
 
+@pytest.mark.slow
 def test_worker_crash(site):
     *ids, atomic = site.start_jobs(gated, charge, gated_atomic)
 
@@ -96,6 +97,7 @@ def test_worker_crash(site):
     assert site.execute("SELECT job_id FROM effects").fetchall() == [(atomic,)]
 
 
+@pytest.mark.slow
 def test_server_crash(site):
     *ids, atomic = site.start_jobs(gated, charge, decline, gated_atomic)
 
@@ -109,6 +111,7 @@ def test_server_crash(site):
     assert_applied_once_in_one_attempt(site, atomic)
 
 
+@pytest.mark.slow
 def test_failover(site):
     standby = site.enter(site.server.standby())
     make_synchronous(site.server)

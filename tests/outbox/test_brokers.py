@@ -46,7 +46,7 @@ def test_committed_events_arrive_in_order(broker, settings):
     }
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("broker", ["sqs"], indirect=True)
 def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings):
     settings.PGJOBS = {"OUTBOX": {"events": broker.settings}}
@@ -105,7 +105,7 @@ def wait_for_delivery(send, address):
     wait_until(lambda: send(event_to(address)) == [None], "an event is accepted")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @only("redis", "nats", "rabbitmq")
 def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     send, address = connect(TIMEOUT=1), new_address()
@@ -119,7 +119,7 @@ def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
     wait_for_delivery(send, address)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @only("redis", "nats")
 def test_connecting_to_a_frozen_broker_times_out(broker, connect):
     send = connect(TIMEOUT=0.5)
@@ -130,6 +130,7 @@ def test_connecting_to_a_frozen_broker_times_out(broker, connect):
     assert isinstance(error, TimeoutError)
 
 
+@pytest.mark.exhaustive
 @only("redis", "nats")
 def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect):
     with Proxy(broker.server.port) as proxy:
@@ -143,7 +144,7 @@ def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @only("nats")
 def test_a_connection_that_went_silent_is_replaced(broker, connect):
     with Proxy(broker.server.port) as proxy:
@@ -190,7 +191,7 @@ def test_a_refused_batch_does_not_block_its_partition(broker, connect):
         assert send(event_to(address)) == [None]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @only("kafka")
 def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
     with KafkaProxy(broker.settings["SERVERS"]) as proxy:
@@ -205,6 +206,7 @@ def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
     assert "abandoned" not in [event["data"] for event in broker.receive(address)]
 
 
+@pytest.mark.exhaustive
 @only("rabbitmq")
 def test_events_reach_queues_and_exchanges_that_have_arguments(broker, connect):
     arguments = [
@@ -228,6 +230,7 @@ def test_events_reach_queues_and_exchanges_that_have_arguments(broker, connect):
         assert [json.loads(one(channel).get().body)["data"] for one in [*queues, bound]] == [1] * 5
 
 
+@pytest.mark.exhaustive
 @only("rabbitmq")
 def test_a_deleted_queue_is_created_again(broker, connect):
     send, address = connect(), new_address()
@@ -239,6 +242,7 @@ def test_a_deleted_queue_is_created_again(broker, connect):
     assert [event["data"] for event in broker.receive(address)] == [2]
 
 
+@pytest.mark.exhaustive
 @only("rabbitmq")
 def test_a_memory_alarm_costs_a_chunk_one_timeout(broker, connect):
     send, address = connect(TIMEOUT=1), new_address()

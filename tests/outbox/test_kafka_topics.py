@@ -16,7 +16,7 @@ from .webhooks import wait
 pytestmark = [
     pytest.mark.django_db(transaction=True),
     pytest.mark.parametrize("broker", ["kafka"], indirect=True),
-    pytest.mark.slow,
+    pytest.mark.exhaustive,
 ]
 
 
@@ -41,6 +41,7 @@ def fail_five(data=1):
     return Breaker.objects.exclude(state="closed").exists()
 
 
+@pytest.mark.slow
 def test_a_missing_topic_does_not_stop_the_others(proxy):
     proxy.missing = b"prices"
     assert not fail_five()

@@ -38,6 +38,7 @@ def test_text_survives_a_crash_after_its_step_and_a_blocked_writer(processes):
         assert job.read_output().text == "one two"
 
 
+@pytest.mark.exhaustive
 def test_a_job_completes_although_its_text_is_refused(processes, connection):
     worker = processes.worker()
     connection.execute("ALTER TABLE pgjobs_output RENAME TO hidden")
@@ -49,6 +50,7 @@ def test_a_job_completes_although_its_text_is_refused(processes, connection):
     assert worker.output().count("rejected the output") == 1
 
 
+@pytest.mark.exhaustive
 def test_text_that_the_encoding_lacks_is_escaped(processes, connection):
     check = "CONSTRAINT latin1 CHECK (convert_to(text, 'LATIN1') IS NOT NULL)"
     connection.execute(f"ALTER TABLE pgjobs_output ADD {check}")

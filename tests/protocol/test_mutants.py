@@ -38,6 +38,7 @@ KILLERS = [
 WITH_ORACLE = [mutant for mutant in MUTANTS if mutant.oracle]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("mutant", "killer"), KILLERS)
 def test_an_interleaving_shows_that_a_guard_is_gone(tables, conninfo, mutant, killer):
     explorer = Explorer(conninfo, mutations=mutant.changes)
@@ -63,6 +64,7 @@ def test_an_oracle_shows_that_a_guard_is_gone(connection, mutant):
         mutant.oracle(connection)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("prepare", "operations"),
     [

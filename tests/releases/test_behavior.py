@@ -45,7 +45,7 @@ def test_error_in_the_package(monkeypatch):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_releases_tests_get_todays_package_and_only_private_names_are_excused(tmp_path):
     folder = stage(RELEASES[-1], tmp_path, listed=["test_cases.py::test_listed"])
     files = {

@@ -14,7 +14,7 @@ from tests.releases.sites import new_site
 from tests.tiers import sample
 from tools.postgres import PostgresServer
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 LOGICAL = {"wal_level": "logical", "wal_retrieve_retry_interval": 50, "fsync": False}
 OF_DJANGO = ("auth_", "django_", "payroll_")
@@ -35,6 +35,7 @@ def lagging(site):
     return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", sample(["json", "xml"]))
 def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
     ids = site.fill()
@@ -75,6 +76,7 @@ def contents(site):
     return re.sub("[()]", "", "".join(site.schema())), counts(site)
 
 
+@pytest.mark.slow
 def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_path):
     blocks = [block.code for block in blocks_of(DOCS / "operate/databases.md")]
     (drop_keys,) = [code for code in blocks if "DROP CONSTRAINT" in code]

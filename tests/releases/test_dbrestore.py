@@ -13,7 +13,7 @@ from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 from django_pgjobs.store.maintenance.restores import list_partition_keys
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 ANNOUNCE = """
 import logging, sys
@@ -44,6 +44,7 @@ def add_day(site, day):
         )
 
 
+@pytest.mark.slow
 def test_a_backup_replaces_a_database_with_other_partitions(site, tmp_path):
     site.settings += "DATABASES['default']['AUTOCOMMIT'] = False"
     for text in read_migrations():

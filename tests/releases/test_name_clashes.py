@@ -11,7 +11,7 @@ from tests.docs.blocks import DOCS, blocks_of
 from tests.releases.catalog import RELEASES
 from tests.tiers import sample
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
@@ -43,6 +43,7 @@ def add_app(site, folder, table, managed=True):
     site.manage("makemigrations", "shop", "--skip-checks")
 
 
+@pytest.mark.slow
 def test_every_clash_is_named_and_a_schema_of_our_own_ends_it(site):
     site.manage("migrate", "auth")
     site.connection.execute(THEIRS)

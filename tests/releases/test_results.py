@@ -6,7 +6,7 @@ import pytest
 
 from tests.releases.catalog import RELEASES
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 JOBS = """
 from django_pgjobs import get_job, job

@@ -9,7 +9,7 @@ from tests.releases.catalog import RELEASES
 from tests.releases.sites import new_site
 from tests.tiers import sample
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(600)]
 
 FORMAT_1, FORMAT_2 = RELEASES[:2]
 
@@ -47,6 +47,7 @@ def new_schema(conninfo):
         return site.schema()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", UPGRADED, ids=str)
 def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, new_schema):
     has_mark = release.format >= 12

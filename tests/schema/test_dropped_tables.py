@@ -10,7 +10,7 @@ from tests.schema.migrating import address_of, alias, migrate, relations
 
 __all__ = ["alias"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("transactional_db")]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("transactional_db")]
 
 
 def query(alias, sql):
@@ -24,6 +24,7 @@ def drop_tables(alias, keep=None):
     query(alias, f"DROP TABLE {', '.join(tables)} CASCADE; DELETE FROM django_migrations")
 
 
+@pytest.mark.slow
 def test_migrate_replaces_only_its_own_leftovers(alias):
     migrate(alias)
     made = relations(address_of(alias))

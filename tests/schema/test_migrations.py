@@ -50,7 +50,7 @@ def test_a_database_for_tests_can_be_made_without_migrations(transactional_db, a
     assert relations(address_of(alias)) == made
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_tables_go_to_the_first_schema_of_the_search_path(transactional_db, alias):
     with psycopg.connect(address_of(alias), autocommit=True) as connection:
         connection.execute("CREATE SCHEMA queue")
@@ -68,7 +68,7 @@ def test_the_tables_go_to_the_first_schema_of_the_search_path(transactional_db, 
     assert schemas == [("queue",)]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_tables_work_in_another_schema_of_another_alias(transactional_db, alias, settings):
     from django_pgjobs.models import ActiveJob
     from django_pgjobs.store.claim import stage_jobs

@@ -14,7 +14,7 @@ from tests.fix_workers import ROOT
 from tests.security.roles import Site, names_of, run_command
 from tools.recommended import RECOMMENDED
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 #: What an older script may have left out, and the object that the finding names.
 REVOKED = [
@@ -62,6 +62,7 @@ def remedies_of(site, role, *command):
     return done.returncode, [line for line in output.splitlines() if "pgjobs_roles" in line]
 
 
+@pytest.mark.slow
 def test_each_kind_of_gap_is_found_and_nothing_else(site):
     with site.connect("owner") as owner:
         assert findings_after(owner, "SELECT") == []
@@ -109,6 +110,7 @@ def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
         assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
 
 
+@pytest.mark.slow
 def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site, tmp_path):
     (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
     worker = ["pgjobs_worker", "--until-empty", "--settings=strict", f"--pythonpath={tmp_path}"]

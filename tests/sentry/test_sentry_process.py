@@ -11,7 +11,7 @@ from tests import factories
 from tests.fix_workers import wait_until
 
 sentry_sdk = pytest.importorskip("sentry_sdk")
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 POOLS = ("threads", "processes", "async")
 IBAN = "DE02120300000000202051"
@@ -47,6 +47,7 @@ def transactions(sent):
     ]
 
 
+@pytest.mark.slow
 def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
     # The SDK sends the producer's command line and variables.
     processes.environment["IBAN"] = IBAN

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.shards import on_shard
 from tests.maintenance.ticks import each_case, is_noticed, sql, ticking
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @each_case

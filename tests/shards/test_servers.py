@@ -25,7 +25,7 @@ from tools.postgres import PostgresServer
 
 from .conftest import ROUTERS, alias_for, make_shard
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 #: Long enough that no lease expires on a busy machine, so each job starts once.
 PATIENT = {"LEASE_DURATION": 60}
@@ -104,6 +104,7 @@ def most_at_a_time(site, ids):
     return max(accumulate(1 if event.name == "start" else -1 for event in events))
 
 
+@pytest.mark.slow
 def test_one_worker_serves_all_with_fairness_and_caps_on_each(site):
     heavy, light, capped = {}, {}, {}
     for number, alias in enumerate(site.servers):
@@ -188,6 +189,7 @@ def suspended(server):
         yield
 
 
+@pytest.mark.slow
 def test_a_tenant_is_moved_under_load_and_keeps_its_order(site):
     groups = {f"account {number}": [] for number in range(5)}
     others = []

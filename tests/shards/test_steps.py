@@ -93,7 +93,7 @@ def test_a_job_waits_for_a_job_on_another_shard(declare):
     assert job.result == "eu"
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("kind", ["job", "batch"])
 @pytest.mark.parametrize(("timeout", "arrives"), [(None, True), (3600, True), (90, False)])
 def test_an_outage_of_the_other_shard_is_part_of_the_wait(declare, kind, timeout, arrives):

@@ -62,14 +62,14 @@ def test_a_started_server_responds_at_its_url(server):
     assert query(server, "SELECT current_user, current_database()") == ("postgres", "postgres")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_url_names_any_database(server):
     query(server, "CREATE DATABASE shop")
 
     assert query(server, "SELECT current_database()", database="shop") == ("shop",)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_server_listens_on_loopback_only_and_on_no_socket_file(server):
     listens, sockets = query(
         server,
@@ -91,7 +91,7 @@ def test_other_users_of_the_machine_can_neither_connect_nor_read(server):
     assert open_to_others == [server.log_path.with_suffix(".lock")]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_settings_override_the_defaults_which_are_durable(server, make_server, tmp_path):
     names = "SELECT current_setting('fsync'), current_setting('max_prepared_transactions')"
 
@@ -100,7 +100,7 @@ def test_settings_override_the_defaults_which_are_durable(server, make_server, t
 
 
 @pytest.mark.parametrize("mode", ["fast", "immediate"])
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_restart_keeps_the_port_and_the_data(server, mode):
     query(server, "CREATE TABLE kept AS SELECT 42 AS number")
     url, pid = server.url(), server.pid
@@ -112,7 +112,7 @@ def test_a_restart_keeps_the_port_and_the_data(server, mode):
     assert query(server, "SELECT number FROM kept") == (42,)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_stopped_server_starts_again_on_its_port(server):
     port = server.port
 
@@ -132,7 +132,7 @@ def test_an_immediate_stop_is_a_crash_from_which_the_next_start_recovers(server)
     assert "was not properly shut down" in server.log_path.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_starting_and_stopping_twice_changes_nothing(server):
     pid = server.pid
 
@@ -144,7 +144,7 @@ def test_starting_and_stopping_twice_changes_nothing(server):
     assert server.pid is None
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_second_handle_finds_the_running_server(server, make_server):
     other = make_server()
 
@@ -153,7 +153,7 @@ def test_a_second_handle_finds_the_running_server(server, make_server):
     assert (other.pid, other.url()) == (server.pid, server.url())
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_stale_process_id_is_not_taken_for_the_server(server):
     server.stop()
     # The ID of a process that certainly exists and is not a server.
@@ -164,7 +164,7 @@ def test_a_stale_process_id_is_not_taken_for_the_server(server):
     assert query(server, "SELECT 1") == (1,)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_port_that_was_taken_meanwhile_is_replaced(server):
     server.stop()
     with socket.socket() as thief:
@@ -177,7 +177,7 @@ def test_a_port_that_was_taken_meanwhile_is_replaced(server):
         assert query(server, "SELECT 1") == (1,)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_given_port_that_is_taken_is_an_error_that_shows_the_log(make_server):
     with socket.socket() as thief:
         thief.bind(("127.0.0.1", 0))
@@ -188,7 +188,7 @@ def test_a_given_port_that_is_taken_is_an_error_that_shows_the_log(make_server):
             server.start()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_setting_that_does_not_exist_is_an_error_that_shows_the_log(make_server):
     server = make_server(settings={**SETTINGS, "no_such_setting": 1})
 
@@ -196,7 +196,7 @@ def test_a_setting_that_does_not_exist_is_an_error_that_shows_the_log(make_serve
         server.start()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_start_that_was_killed_halfway_is_started_again(make_server):
     server = make_server()
     unfinished = server.data_dir.with_name(f"{server.data_dir.name}.new")
@@ -221,7 +221,7 @@ def test_an_unknown_version_is_rejected(tmp_path):
         PostgresServer(tmp_path, version="9.6")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_context_manager_stops_the_server(make_server):
     with make_server() as server:
         assert server.pid is not None
@@ -239,7 +239,7 @@ def test_an_ephemeral_server_leaves_nothing(version):
     assert not base_dir.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_an_ephemeral_server_stops_when_its_parent_is_killed(version):
     program = (
         "import os, sys; from tools.postgres import PostgresServer\n"
@@ -262,7 +262,7 @@ def test_an_ephemeral_server_stops_when_its_parent_is_killed(version):
                 connection.execute("SELECT pg_sleep(60)")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @as_root
 def test_root_can_use_a_directory_that_nobody_can_enter(make_server, tmp_path):
     closed = tmp_path / "closed"
@@ -363,7 +363,7 @@ def test_a_directory_that_is_not_ours_is_rejected(tmp_path, kind):
         postgres_binaries.own_directory(path)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_command_starts_a_server_that_outlives_it(tmp_path, make_server, version, capsys):
     options = ["--base-dir", str(tmp_path), "--version", version]
 

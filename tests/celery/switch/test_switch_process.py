@@ -154,6 +154,7 @@ def test_the_guides_steps_lose_no_task_and_fail_no_probe(site):
     assert site.ran_in("for_jobs") == set()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("broker", ["redis"], indirect=True)
 def test_workers_with_another_write_url_hand_their_tasks_over(site):
     before, old = site.start("producer", "before"), site.start("celery", "old")

@@ -50,7 +50,7 @@ def test_workflows_continue_whatever_a_task_leaves_behind(app, processes, events
     assert not CompletedJob.objects.filter(job_name="shop.keep").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_chain_continues_in_pgjobs_worker_too(processes, events):
     configure(processes, imports=[untidy.__name__], worker_concurrency=1)
     states = ["without autocommit", "begun", "in a block"]

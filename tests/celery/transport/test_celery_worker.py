@@ -25,7 +25,7 @@ from . import tasks
 
 __all__ = ["events", "start"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 OTHER_POOLS = ("threads", "solo", "gevent", "eventlet")
@@ -35,6 +35,7 @@ def serves(queue):
     return any(queue in worker.queues for worker in JobWorker.objects.all())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "pool",
     ["prefork", *(pytest.param(one, marks=pytest.mark.exhaustive) for one in OTHER_POOLS)],
@@ -144,6 +145,7 @@ def test_crashes_and_time_limits_end_the_job(processes, start, events, tmp_path)
     assert (ended(only_late).status, len(events("gated"))) == ("dead", 1)
 
 
+@pytest.mark.slow
 def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events, tmp_path):
     worker = start("--pool=threads", "--concurrency=2", LEASE_DURATION=3)
     running, _ = hang(events)

@@ -25,7 +25,7 @@ from . import tasks
 
 __all__ = ["events", "start"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 addresses, shards = sharding.addresses, sharding.shards
 
@@ -54,6 +54,7 @@ def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
     assert not JobWorker.objects.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("pool", "place"),
     sample(

@@ -13,7 +13,7 @@ from . import tasks, workers
 
 events = workers.events
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 WORKER = f"-A {tasks.__name__} worker --pool=threads --without-mingle --without-gossip".split()
 

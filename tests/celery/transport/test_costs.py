@@ -16,7 +16,7 @@ from . import tasks
 
 __all__ = ["events"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("events")]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("events")]
 
 
 @pytest.fixture

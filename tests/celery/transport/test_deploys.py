@@ -33,6 +33,7 @@ def test_a_kill_during_a_warm_shutdown_costs_no_attempt(app, processes, start, e
     assert (job_of(result).attempt, job_of(result).losses) == (0, 0)
 
 
+@pytest.mark.exhaustive
 def test_a_child_that_gets_the_signal_costs_no_attempt(app, processes, start, events, tmp_path):
     configure(processes, task_reject_on_worker_lost=True)
     result = tasks.gated_late.delay(str(tmp_path / "gate"))

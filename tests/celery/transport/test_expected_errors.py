@@ -87,7 +87,7 @@ def test_health_finds_an_incident_behind_expected_errors_without_reading_them(db
     assert count_history_reads() - before < 100
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_until_empty_exits_with_success(processes, events):
     configure(processes, imports=[f"{__package__}.throwing"], worker_pool="threads")
     result = tasks.fail.delay()
@@ -96,7 +96,7 @@ def test_until_empty_exits_with_success(processes, events):
     assert result.state == "FAILURE"
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_celery_still_sees_the_failure(app, processes, start, events):
     configure(processes, imports=[f"{__package__}.throwing"])
     worker = start("--concurrency=1")

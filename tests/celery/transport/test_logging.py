@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 PROGRAM = """
 import logging, sys
@@ -68,6 +68,7 @@ def run(setup):
     return done.stderr.splitlines()
 
 
+@pytest.mark.slow
 def test_without_configuration_each_line_is_printed_once():
     assert [line.split()[-1] for line in run("")] == ["task-info", *WARNINGS]
 

@@ -14,7 +14,7 @@ from . import tasks
 __all__ = ["events", "start"]
 
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_a_task_is_requeued_until_the_hook_of_its_child_succeeds(app, processes, start):

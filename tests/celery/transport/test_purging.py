@@ -169,7 +169,7 @@ def test_hooks_can_be_purged_by_their_queue(db):
     assert not ActiveJob.objects.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_celery_worker_settles_what_was_purged_before_it_started(app, start, events):
     body = tasks.total.s().on_error(tasks.on_error.s())
     result = chord([tasks.add.s(1, 2), tasks.add.s(3, 4)], body, app=app).delay()

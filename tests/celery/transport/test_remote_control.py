@@ -17,7 +17,7 @@ from tests.fix_workers import PATIENCE, wait_until
 
 from . import tasks
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("quiet_bus")]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.usefixtures("quiet_bus")]
 
 
 @pytest.fixture
@@ -67,6 +67,7 @@ def ask(app, command, limit=1, **arguments):
     return {node: reply for one in replies for node, reply in one.items()}
 
 
+@pytest.mark.slow
 def test_a_worker_obeys_commands_and_sends_events(app, start, noted, settings):
     keys = [new_key()]
     settings.PGJOBS = {**settings.PGJOBS, "ENCRYPTION_KEYS": keys}

@@ -17,9 +17,10 @@ from . import tasks
 
 __all__ = ["events"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
+@pytest.mark.slow
 def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):
     worker = processes.worker("--queues=celery")
     header = [tasks.count_down.s(2), tasks.soft.s(), tasks.add.s(1, 2)]
@@ -74,6 +75,7 @@ def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes,
     assert isinstance(result.result, WorkerLostError)
 
 
+@pytest.mark.slow
 def test_a_crash_fails_a_task_unless_it_has_acks_late(processes, events):
     processes.worker("--queues=celery")
 
