@@ -15,14 +15,15 @@ from tests.factories import server_now
 pytestmark = pytest.mark.django_db
 
 
-def test_a_campaign_runs_until_its_end_which_can_be_moved(monkeypatch, settings):
+@pytest.mark.parametrize("decorator", ["@job", '@job(tenant_by="campaign")'])
+def test_a_campaign_runs_until_its_end_which_can_be_moved(monkeypatch, settings, decorator):
     settings.TIME_ZONE = "UTC"
     monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
     blocks = blocks_of(DOCS / "guide/scheduling.md")
     (recipe,) = [block.code for block in blocks if "def start_campaign" in block.code]
     sent = []
     names = {"__name__": __name__, "mail_offer": sent.append}
-    exec(recipe, names)  # noqa: S102
+    exec(recipe.replace("@job", decorator), names)  # noqa: S102
 
     names["start_campaign"]("spring", server_now())
     names["start_campaign"]("spring", server_now() + timedelta(days=2))
