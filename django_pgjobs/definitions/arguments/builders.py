@@ -59,13 +59,24 @@ class Builder:
         return self._build_as(data, annotation)
 
     def _build_first(self, data: Any, members: list[Any]) -> Any:
-        if (former := self._former) is not None:
-            # After a change, the data may also fit a member that it didn't come from.
-            members = sorted(members, key=lambda member: former.lacks_class(unwrapped(member)))
+        if self._former is not None:
+            return self._build_result(data, members, self._former)
         for member in members[:-1]:
             with suppress(TypeError, ValueError):
                 return self.build(data, member)
         return self.build(data, members[-1])
+
+    def _build_result(self, data: Any, members: list[Any], former: FormerFields) -> Any:
+        """Build the first member that fits, or raise the error of the one that comes closest."""
+        failures: list[tuple[Any, Exception]] = []
+        # After a change, the data may also fit a member that it didn't come from.
+        for member in sorted(members, key=lambda member: former.lacks_class(unwrapped(member))):
+            try:
+                return self.build(data, member)
+            except (TypeError, ValueError) as error:
+                failures.append((unwrapped(member), error))
+        _member, closest = max(failures, key=lambda failure: former.likeness(failure[0], data))
+        raise closest
 
     def _build_as(self, data: Any, annotation: Any) -> Any:
         kind = get_origin(annotation) or annotation

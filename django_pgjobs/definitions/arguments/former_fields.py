@@ -34,6 +34,12 @@ class FormerFields:
             return False
         return has_fields(kind) and kind.__name__ not in self._noted
 
+    def likeness(self, kind: Any, data: Any) -> tuple[bool, int]:
+        """Rank a class as the source of some data: by the notes, then by their common fields."""
+        is_object = isinstance(kind, type) and has_fields(kind) and isinstance(data, dict)
+        names = field_names(kind) if is_object else ()
+        return not self.lacks_class(kind), sum(stored_name(kind, name) in data for name in names)
+
     def ignore(self, kind: Any, unknown: set[str], lacking: set[str]) -> bool:
         """Ignore an object's ``unknown`` keys and return True, if they were removed fields.
 

@@ -200,6 +200,20 @@ def test_a_union_does_not_guess_the_class_of_a_result_without_notes(returning, m
         _ = job.result
 
 
+@pytest.mark.parametrize("make", [record, model])
+@pytest.mark.parametrize("is_first", [True, False])
+@pytest.mark.parametrize("has_notes", [True, False])
+def test_the_error_of_a_union_names_the_class_that_changed(returning, make, is_first, has_notes):
+    empty = make("Empty")
+    old = make("Export", url=str, rows=int)
+    job = finished(returning(old | empty if has_notes else old, old(url="/a", rows=1)))
+    new = make("Export", rows=int, link=(str, ""))
+    returning(new | empty if is_first else empty | new)
+
+    with pytest.raises(ResultNotStored, match="Export has no field"):
+        _ = job.result
+
+
 def test_a_member_that_has_shrunk_does_not_capture_the_next_one(returning):
     declined = record("Declined", order=int)
     job = finished(returning(record("Paid", order=int, cents=int) | declined, declined(1)))
