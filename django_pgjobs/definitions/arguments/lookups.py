@@ -33,6 +33,7 @@ from ...exceptions import InvalidPayload
 from .attributes import COLLECTIONS, to_data
 from .codec import ARRAY_TAGS, INT_KEYS, NOTED, TUPLE, TYPED, Typed, split_tag, to_json
 from .old_workers import GUARD_NAME
+from .order_lookups import ORDER_LOOKUPS
 
 #: A piece of SQL with its parameters.
 Sql: TypeAlias = tuple[str, tuple[Any, ...]]
@@ -64,6 +65,10 @@ def _get_transform(field: Any, name: str) -> Any:
 
 class ArgumentTransform(KeyTransform):
     """An argument, or a part of one."""
+
+
+for _lookup in ORDER_LOOKUPS:
+    ArgumentTransform.register_lookup(_lookup)
 
 
 @ArgumentTransform.register_lookup
