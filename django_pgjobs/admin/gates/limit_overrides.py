@@ -13,7 +13,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration.operations.limit_keys import declarations_of, override_key, stored_key
 from ...administration.operations.limits import COLUMNS
-from ...conf import get_connection
+from ...conf import get_connection, get_shards
 from ...definitions.definition import is_text
 from ...definitions.gates.keys import LONGEST, shared_key, split_key
 from ...definitions.gates.limits import Limit as Declaration
@@ -22,13 +22,14 @@ from ...models import Limit
 from ...models.internal import LimitOverride
 from ...observability.durations import duration
 from ...schema.gate_names import LIMIT
-from ...shards import on_shard
+from ...shards import ask_each, on_shard
 from ...store.gates.overrides import may_override_keys
 from ...store.monitoring.stuck import list_limit_rules
 from ..common.base import LinkedAdmin, is_storable, reason_field
 from ..common.fields import TenantField, count_field
 from ..common.links import admin_url
-from .limit_pages import label_keys
+from ..common.timeouts import with_timeout
+from .limit_pages import is_in_use, read_label
 from .limits import resume_field, without_pause
 from .typed_keys import read_key_part
 
@@ -117,7 +118,7 @@ def override_view(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         request,
         "pgjobs/confirm.html",
         title=_("Override limit %(name)s") % {"name": limit.name},
-        paragraphs=_describe(limit, key),
+        paragraphs=_describe(request, limit, key),
         form=form,
         button=_("Save override"),
         alternative={
@@ -170,10 +171,19 @@ def _save(page: LinkedAdmin, request: HttpRequest, limit: Limit, form: OverrideF
     with on_shard(None):
         override_key(request.user, limit.name, key, reason, resume=resume, **form.read_numbers())
     text = _("Limit %(name)s was changed only for %(key)s.")
-    values = {"name": limit.name, "key": label_keys([key])[key]}
+    values = {"name": limit.name, "key": read_label(request, key)}
     page.message_user(request, text % values, messages.SUCCESS)
     if resume:
         warn_if_paused(page, request, limit, key)
+    if isinstance(form, NewOverrideForm) and _is_unused(limit, key):
+        text = _("No job is using this key right now. If you expected one, check the spelling.")
+        page.message_user(request, text, messages.WARNING)
+
+
+def _is_unused(limit: Limit, key: str) -> bool:
+    answers = ask_each(lambda: with_timeout(lambda: is_in_use(limit.name, key)), get_shards())
+    # After a timeout, the answer is None.
+    return all(answer is False for answer in answers.values())
 
 
 def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: str) -> bool:
@@ -186,10 +196,10 @@ def warn_if_paused(page: LinkedAdmin, request: HttpRequest, limit: Limit, key: s
     return is_paused
 
 
-def _describe(limit: Limit, key: str) -> list[str]:
+def _describe(request: HttpRequest, limit: Limit, key: str) -> list[str]:
     """Say which jobs the form changes, and what applies to the others."""
     if key:
-        scope = _("This changes the limit only for %(key)s.") % {"key": label_keys([key])[key]}
+        scope = _("This changes the limit only for %(key)s.") % {"key": read_label(request, key)}
     else:
         scope = _("This changes the limit only for the jobs that you specify below.")
     others = _("Default concurrency: %(concurrency)s. Default rate: %(rate)s per %(period)s.") % {

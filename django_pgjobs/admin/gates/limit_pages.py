@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -20,11 +20,13 @@ from ...conf import get_connection
 from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
-from ...observability.tenant_names import label_of, names_of, tenant_in
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import label_of, tenant_in
 from ...parsing.tenants import tenant_of_text
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
+from ..common.base import may_see_payloads
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
 from ..common.pagers import Paged, Pager, search_text
@@ -93,16 +95,17 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     text = search_text(request)
     limits = with_timeout(lambda: _search_limits(request, text)) if may_see[Limit] else None
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
+    groups = None if jobs is None else with_timeout(lambda: _read_groups(request, jobs, text))
+    tenants = [tenant for _gate, tenant, _key, _jobs in groups or ()]
+    names = _read_names(request, [row.key for row in limits or ()], tenants)
     return {
-        "groups": None
-        if jobs is None
-        else with_timeout(lambda: _read_groups(request, jobs, text)),
+        "groups": None if groups is None else _label_groups(groups, names),
         "title": _("Limits"),
         "heading": _("Circuit breakers and limits"),
         "breakers": with_timeout(lambda: _read_breakers(request, text))
         if may_see[Breaker]
         else None,
-        "limits": limits,
+        "limits": None if limits is None else _label_limits(limits, names),
         "text": text,
         "may_see_breakers": may_see[Breaker],
         "may_see_limits": may_see[Limit],
@@ -163,15 +166,22 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
 
 def _read_groups(
     request: HttpRequest, jobs: QuerySet[Any], text: str
-) -> Paged[tuple[str, str, str, int]]:
+) -> Paged[tuple[str, int, str, int]]:
     """Return the gate, tenant, key and blocked jobs of the longest groups among the first rows."""
     blocked = jobs.filter(held_by__startswith=GROUP, held_by__icontains=text).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     groups = Pager(request, _GROUPS, "groups").read(counts.most_common())
     parts = {gate: gate.removeprefix(GROUP).partition("/") for gate, _count in groups}
-    names = names_of(int(part[0]) for part in parts.values())
     return groups.with_rows(
-        (gate, label_of(int(parts[gate][0]), names), parts[gate][2], jobs) for gate, jobs in groups
+        (gate, int(parts[gate][0]), parts[gate][2], jobs) for gate, jobs in groups
+    )
+
+
+def _label_groups(
+    groups: Paged[tuple[str, int, str, int]], names: dict[int, str]
+) -> Paged[tuple[str, str, str, int]]:
+    return groups.with_rows(
+        (gate, label_of(tenant, names), key, jobs) for gate, tenant, key, jobs in groups
     )
 
 
@@ -179,7 +189,7 @@ def _chart(hour: BreakerHour | None) -> Sparkline | None:
     return None if hour is None else sparkline(hour.successes, hour.failures)
 
 
-def _search_limits(request: HttpRequest, text: str) -> Paged[LimitLine]:
+def _search_limits(request: HttpRequest, text: str) -> Paged[LimitRow]:
     """Return the limits whose name or key starts with ``text``, or whose tenant it is."""
     names = Limit.objects.values_list("pk", flat=True) if text else ()
     prefixes = [text, *(prefix for name in names for prefix in find_prefixes(name, text))]
@@ -188,7 +198,7 @@ def _search_limits(request: HttpRequest, text: str) -> Paged[LimitLine]:
         ranges += _ranges_of(tenant_of_text(text))
     if (tenant := tenant_in(text)) is not None:
         ranges += _ranges_of(tenant)
-    return _read_limits(request, ranges)
+    return _read_rows(request, ranges)
 
 
 def _ranges_of(tenant: int) -> list[tuple[str, str]]:
@@ -207,6 +217,11 @@ def _starting_with(prefix: str) -> tuple[str, str]:
 
 
 def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitLine]:
+    rows = _read_rows(request, ranges)
+    return _label_limits(rows, _read_names(request, [row.key for row in rows]))
+
+
+def _read_rows(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Paged[LimitRow]:
     pager = Pager(request, _SHOWN)
     rows = list_limits(
         get_connection(),
@@ -216,18 +231,37 @@ def _read_limits(request: HttpRequest, ranges: Sequence[tuple[str, str]]) -> Pag
         limit=pager.limit,
         skipped=pager.skipped,
     )
-    labels = label_keys([row.key for row in rows])
-    return pager.cut([_line_of(row, labels[row.key]) for row in rows])
+    return pager.cut(rows)
 
 
-def label_keys(keys: Sequence[str]) -> dict[str, str]:
-    """Return how each key of a limit is shown: with its tenant's name, if there is one."""
-    names = names_of(tenant for tenant, _arguments in map(split_key, keys) if tenant is not None)
-    return {key: label_key(key, names) for key in keys}
+def is_in_use(name: str, key: str) -> bool:
+    """Return whether a job runs with this key, is blocked by it, or counts toward its rate."""
+    ranges = _with_parts(f"{name}/{key}", ",")
+    rows = list_limits(
+        get_connection(), ranges, walked=_SCANNED, counted=1, limit=_SCANNED, skipped=0
+    )
+    return any(row.inside or row.used or row.waiting for row in rows)
+
+
+def _label_limits(rows: Paged[LimitRow], names: dict[int, str]) -> Paged[LimitLine]:
+    return rows.with_rows(_line_of(row, label_key(row.key, names)) for row in rows)
+
+
+def _read_names(
+    request: HttpRequest, keys: Iterable[str], others: Iterable[int] = ()
+) -> dict[int, str]:
+    """Return what the user may see of the keys' tenants, and of some ``others``."""
+    tenants = [tenant for tenant, _arguments in map(split_key, keys) if tenant is not None]
+    return names_or_keys([*tenants, *others], shows_payloads=may_see_payloads(request))
+
+
+def read_label(request: HttpRequest, key: str) -> str:
+    """Return how a limit's key is shown: with its tenant's name or key, if there is one."""
+    return label_key(key, _read_names(request, [key]))
 
 
 def label_key(key: str, names: dict[int, str]) -> str:
-    """Like ``label_keys``, with the tenants' names at hand."""
+    """Like ``read_label``, with the tenants' names at hand."""
     tenant, arguments = split_key(key)
     if tenant is None or tenant not in names:
         return key

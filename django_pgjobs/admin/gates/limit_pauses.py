@@ -19,7 +19,7 @@ from ..common.base import LinkedAdmin
 from ..common.links import url_of_overview
 from ..confirmations.base import Confirmation
 from .limit_overrides import check_key, find_limit, read_override, warn_if_paused
-from .limit_pages import label_keys
+from .limit_pages import read_label
 
 
 class Paused(NamedTuple):
@@ -57,7 +57,7 @@ class _Resume(Confirmation[Paused]):
             title = _("Resume limit %(name)s?")
             effect = _("This removes the override of 0. Paused tenants and keys stay paused.")
         return {
-            "title": title % {"name": limit.name, "key": label_keys([key])[key]},
+            "title": title % {"name": limit.name, "key": read_label(request, key)},
             "paragraphs": [effect],
             "button": _("Resume"),
             "back": url_of_overview(request),
