@@ -21,6 +21,7 @@ jobs:
         with:
           persist-credentials: false
       - run: python -m pip install build twine
+      - run: python tools/link_repository.py "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_REF_NAME"
       - run: python -m build
       - run: python -m twine check --strict dist/*
       - run: python tools/check_wheel.py dist
