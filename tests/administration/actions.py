@@ -21,7 +21,7 @@ from django_pgjobs.administration import (
     workers,
 )
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
-from django_pgjobs.administration.operations import cancellations, limit_keys, steps
+from django_pgjobs.administration.operations import cancellations, limit_keys, steps, tenant_caps
 from django_pgjobs.models.steps import JobStep
 from django_pgjobs.store.administer import Cause
 from tests import factories
@@ -108,6 +108,7 @@ ACTS = {
         and probes.probe_breaker(who, "erp")
     ),
     "override_key": lambda who: limit_keys.override_key(who, "bank", "7", "", concurrency=1),
+    "set_cap": lambda who: tenant_caps.set_cap(who, 7, 1, ""),
     "override_limit": lambda who: limits.override_limit(
         who, factories.LimitFactory().pk, "", concurrency=1
     ),

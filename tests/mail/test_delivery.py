@@ -248,8 +248,11 @@ def test_the_content_is_never_displayed(admin_client):
     pages = [admin_client.get(url, follow=True).getvalue().decode() for url in urls]
     pages += [output_of("pgjobs_show", job.id, *flags) for flags in ([], ["--json"])]
 
+    listed, *others = pages
+    # Its row has the recipient in place of the arguments.
+    assert f"/{job.id}/change/" in listed
+    assert all("[redacted]" in page for page in others)
     for page in pages:
-        assert "[redacted]" in page
         assert job.payload["content"][:20] not in page
 
 

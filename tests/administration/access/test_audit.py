@@ -56,6 +56,7 @@ READS = {
     "count_jobs",
     "count_matching",
     "find_batches",
+    "find_foreign_tenant",
     "find_running",
     "inspect_job",
     "is_in_tenant_scope",

@@ -61,7 +61,8 @@ def test_options_are_applied_and_the_log_has_no_arguments():
         -2,
         "scheduled",
     )
-    assert job.meta == {"tags": ["a", "b"]}
+    times = {"enqueued_for": job.scheduled_at.timestamp()}
+    assert job.meta == {"tags": ["a", "b"], "reruns": times}
     assert (entry.act, entry.tenants, entry.reason) == ("enqueue job", [7], "Lost.")
     assert entry.details == {"ids": [job.pk], "created": True}
 
