@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from html import escape
 from textwrap import shorten
@@ -42,6 +42,11 @@ def channels_of(settings: PgJobsSettings) -> dict[str, Channel]:
         ("webhook", _post_webhook, settings.alert_webhook_url),
     )
     return {name: channel for name, channel, is_used in every if is_used}
+
+
+def reporters_among(channels: Iterable[str]) -> list[str]:
+    """Return the channels that can report a problem. A receiver of recoveries alone can't."""
+    return [name for name in channels if name != "signal" or signals.problem_started.receivers]
 
 
 def _admins() -> list[str]:

@@ -29,7 +29,6 @@ from typing import Final
 import psycopg
 from django.utils.translation import gettext as _
 
-from .. import signals
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.registry import registry
 from ..observability.database.schema import first_line
@@ -42,7 +41,7 @@ from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from .alert import Alert
-from .channels import channels_of, request
+from .channels import channels_of, reporters_among, request
 from .ledger import Ledger
 from .outages import Outages
 from .senders import Sender, start_call
@@ -87,10 +86,7 @@ class Watcher:
             name: Sender(name, channel, interval=self._interval, on_end=self._woken.set)
             for name, channel in channels_of(settings).items()
         }
-        #: The channels that can report a problem. A receiver of recoveries alone can't.
-        self._reporters = [
-            name for name in self._senders if name != "signal" or signals.problem_started.receivers
-        ]
+        self._reporters = reporters_among(self._senders)
         #: The server's clock and the monotonic one, at the last check.
         self._clocks: tuple[datetime, float] | None = None
         #: None while another process holds the lease.

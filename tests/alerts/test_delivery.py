@@ -12,6 +12,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import connections
 
+from django_pgjobs import signals
 from django_pgjobs.alerts import Alert
 from django_pgjobs.alerts.channels import channels_of
 from django_pgjobs.alerts.ledger import Delivery
@@ -210,6 +211,52 @@ def test_the_test_alert_uses_every_channel_and_names_the_one_that_fails(watch, w
 
     assert (len(mailoutbox), web.pings) == (1, ["/ping"])
     assert web.url not in str(raised.value)
+
+
+def test_the_test_alert_skips_the_heartbeat_if_every_channel_fails(settings, web):
+    settings.PGJOBS = {"ALERT_WEBHOOK_URL": web.url, "ALERT_HEARTBEAT_URL": f"{web.url}/ping"}
+    web.statuses.append(404)
+    output = StringIO()
+
+    with pytest.raises(CommandError, match=r"webhook.*404"):
+        call_command("pgjobs_test_alert", stdout=output, stderr=StringIO())
+
+    assert web.pings == []
+    assert "heartbeat: not requested, because no channel" in output.getvalue()
+
+
+def test_the_test_alert_requests_a_heartbeat_that_has_no_channel_beside_it(settings, web):
+    settings.PGJOBS = {"ALERT_HEARTBEAT_URL": f"{web.url}/ping"}
+
+    call_command("pgjobs_test_alert", stdout=StringIO(), stderr=StringIO())
+
+    assert web.pings == ["/ping"]
+
+
+@pytest.mark.parametrize(
+    ("signal", "raises", "is_heard"),
+    [
+        (signals.problem_started, True, False),
+        (signals.problem_started, False, True),
+        (signals.problem_ended, True, True),
+    ],
+    ids=["failing", "working", "only recoveries"],
+)
+def test_the_test_alert_judges_receivers_like_the_watcher(settings, web, signal, raises, is_heard):
+    settings.PGJOBS = {"ALERT_HEARTBEAT_URL": f"{web.url}/ping"}
+    output = StringIO()
+
+    def page(**kwargs):
+        if raises:
+            raise OSError("The pager is down.")
+
+    signal.connect(page)
+    try:
+        call_command("pgjobs_test_alert", stdout=output, stderr=StringIO())
+    finally:
+        signal.disconnect(page)
+
+    assert (bool(web.pings), "signal: sent" in output.getvalue()) == (is_heard, is_heard)
 
 
 @pytest.mark.parametrize("name", ["console", "dummy", "locmem", "smtp"])

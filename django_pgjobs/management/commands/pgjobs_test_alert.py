@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Generator
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
@@ -14,7 +14,7 @@ from django.core.management.base import CommandError
 from django.db import connections
 
 from ...alerts import Alert
-from ...alerts.channels import channels_of, request
+from ...alerts.channels import Channel, channels_of, reporters_among, request
 from ...alerts.senders import DEADLINE, start_call
 from ...conf import get_settings, get_shards
 from ..shard_command import PrintingCommand
@@ -44,12 +44,9 @@ class Command(PrintingCommand):
             database=settings.database,
             started_at=datetime.now(UTC),
         )
-        sends: dict[str, Callable[[], object]] = {
-            name: partial(channel, alert) for name, channel in channels_of(settings).items()
-        }
-        if settings.alert_heartbeat_url:
-            sends["heartbeat"] = partial(request, settings.alert_heartbeat_url)
-        if not sends:
+        channels = channels_of(settings)
+        heartbeat_url = settings.alert_heartbeat_url
+        if not (channels or heartbeat_url):
             admins = " Alerts go to ADMINS only if DEBUG is off." if settings.alert_admins else ""
             raise CommandError(
                 "No alerts are configured. Set PGJOBS['ALERT_EMAILS'] or "
@@ -57,32 +54,62 @@ class Command(PrintingCommand):
             )
         if not alert.url:
             self.stderr.write("Alerts have no link to the admin. Set PGJOBS['ALERT_ADMIN_URL'].")
-        failures = []
-        for name, send in sends.items():
-            enqueues: list[str] = []
-            try:
-                start_call(partial(_watch, send, enqueues), settings.database).result(DEADLINE)
-            except Exception as error:
-                failures.append(f"{name}: {type(error).__name__}: {str(error) or 'no response'}")
-            else:
-                result = _email_result(has_enqueued=bool(enqueues)) if name == "email" else "sent"
+        failures: list[str] = []
+        reporters = reporters_among(channels)
+        is_heard = not reporters
+        for name, channel in channels.items():
+            with _noting_failure(name, failures):
+                is_delivered, has_enqueued = _send(channel, alert)
+                is_heard = is_heard or is_delivered
+                result = _email_result(has_enqueued=has_enqueued) if name == "email" else "sent"
+                if name in reporters and not is_delivered:
+                    result = "not delivered, because every receiver raised an exception."
                 self.stdout.write(f"{name}: {result}")
+        if heartbeat_url:
+            with _noting_failure("heartbeat", failures):
+                result = _send_heartbeat(heartbeat_url, settings.database, is_heard=is_heard)
+                self.stdout.write(f"heartbeat: {result}")
         if failures:
             raise CommandError("The test alert was not delivered. " + "; ".join(failures))
 
 
-def _watch(send: Callable[[], object], enqueues: list[str]) -> None:
-    """Call ``send``, and collect the statements with which it enqueues jobs."""
+@contextmanager
+def _noting_failure(name: str, failures: list[str]) -> Generator[None]:
+    try:
+        yield
+    except Exception as error:
+        failures.append(f"{name}: {type(error).__name__}: {str(error) or 'no response'}")
+
+
+def _send(channel: Channel, alert: Alert) -> tuple[bool, bool]:
+    """Send an alert. Return whether anyone got it, and whether the channel enqueued a job."""
+    results: list[bool] = []
+    enqueues: list[str] = []
 
     def note(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
         if "enqueue" in str(sql):
             enqueues.append(sql)
         return execute(sql, *args)
 
-    with ExitStack() as stack:
-        for alias in get_shards():
-            stack.enter_context(connections[alias].execute_wrapper(note))
-        send()
+    def send() -> None:
+        with ExitStack() as stack:
+            for alias in get_shards():
+                stack.enter_context(connections[alias].execute_wrapper(note))
+            results.append(channel(alert))
+
+    start_call(send, alert.database).result(DEADLINE)
+    return any(results), bool(enqueues)
+
+
+def _send_heartbeat(url: str, database: str, *, is_heard: bool) -> str:
+    """Request the heartbeat URL unless alerts reach no one, as the watcher does. Say which."""
+    if not is_heard:
+        return (
+            "not requested, because no channel has delivered the alert. "
+            "The monitor would show a recovery while alerts reach no one."
+        )
+    start_call(partial(request, url), database).result(DEADLINE)
+    return "sent"
 
 
 def _email_result(*, has_enqueued: bool) -> str:
