@@ -70,6 +70,41 @@ def test_two_crashes_name_the_jobs_and_the_remedy_although_the_jobs_have_finishe
     assert alert.detail.index("memory") < alert.detail.index("concurrency")
 
 
+def test_a_job_that_ran_alone_is_not_blamed_on_concurrency(site):
+    crash_twice()
+
+    (alert,) = alerts_within(600, site)
+
+    assert "only one job" in alert.detail
+    assert "give the worker more memory" in alert.detail
+    assert "concurrency" not in alert.detail
+
+
+@pytest.mark.parametrize("other", [{}, {"name": "shop.muted", "fingerprint": "0123456789abcdef"}])
+def test_a_second_job_in_one_of_the_workers_points_to_concurrency(site, other):
+    crash_twice()
+    crashed("a:3:x", **other)
+    if other:
+        mute_error(other["fingerprint"])
+
+    (problem,) = crashes_of(site)
+
+    assert "concurrency" in problem.detail
+    assert "only one job" not in problem.detail
+
+
+@pytest.mark.parametrize(
+    ("module", "is_ours"), [("django_pgjobs.exceptions", True), ("shop", False)]
+)
+def test_the_alert_about_a_poison_pill_explains_it(site, module, is_ours):
+    factories.dead_job(fingerprint="f1", error_class=f"{module}.PoisonPill")
+
+    (alert,) = alerts_within(600, site)
+
+    assert "PoisonPill" in alert.text
+    assert ("crashed three times" in alert.detail, "memory" in alert.detail) == (is_ours, is_ours)
+
+
 def test_the_reapers_own_records_count_and_are_logged_as_warnings(site, caplog):
     for worker in ("a:2:x", "a:3:x"):
         JobAttempt.objects.update(finished_at=ago(MINUTE))

@@ -21,7 +21,7 @@ from ...store.monitoring.workers import CrashedWorker, UnresponsiveWorker, list_
 from ..database.findings import grouped
 from ..errors import is_muted
 from .problems import COUNT_AT_MOST, Kind, Problem, describe
-from .remedies import remedy
+from .remedies import Remedy, remedy
 from .site_problems import first_of
 
 #: How long a crash counts.
@@ -86,8 +86,7 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
     yield describe(
         _("Workers keep crashing with jobs in flight: %(names)s.") % {"names": names},
         _("Workers lost in the last hour: %(count)s.") % {"count": grouped(len(workers))},
-        _("The usual cause is that the jobs together need more memory than the worker may use."),
-        remedy(_("Lower the worker's concurrency.")),
+        *_explain(workers),
         kind=Kind.CRASHING_WORKERS,
         tenants=[tenant for worker in workers for tenant in worker.tenants],
         age=max(worker.age for worker in workers),
@@ -96,3 +95,17 @@ def problems_of_crashes(workers: Sequence[CrashedWorker], lease: timedelta) -> I
         # The suspects now run alone. If one is a poison pill, its death is the better alert.
         grace=timedelta(0) if is_urgent else 2 * lease,
     )
+
+
+def _explain(workers: Sequence[CrashedWorker]) -> tuple[str, Remedy]:
+    """Return the likely cause of the crashes, and its remedy."""
+    if all(worker.jobs == 1 for worker in workers):
+        cause = _(
+            "Each had only one job in flight, so that job probably needs more memory than the "
+            "worker may use, or crashes it."
+        )
+        return cause, remedy(_("Fix the job, or give the worker more memory."))
+    cause = _(
+        "The usual cause is that the jobs together need more memory than the worker may use."
+    )
+    return cause, remedy(_("Lower the worker's concurrency."))

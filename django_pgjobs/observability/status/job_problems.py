@@ -35,6 +35,8 @@ UNSERVED_AFTER: Final = timedelta(minutes=1)
 #: In a deploy, jobs may wait this long for ``migrate`` before they are a problem.
 _MIGRATE_WITHIN: Final = timedelta(minutes=1)
 
+_POISON_PILL: Final = f"{exceptions.PoisonPill.__module__}.{exceptions.PoisonPill.__qualname__}"
+
 
 def problems_of_queues(
     queues: Sequence[QueueState],
@@ -251,6 +253,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
         in_release(latest.release) if latest else "",
+        _explain_poison_pill() if jobs.error_class == _POISON_PILL else "",
         advice,
         remedy(retry, name=jobs.job_name) if latest and latest.jobs else "",
         kind=Kind.DEAD_JOBS,
@@ -267,6 +270,13 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         job_name=jobs.job_name,
         advice=str(advice) if jobs.is_redrivable else "",
         error_classes=_error_classes_of(jobs),
+    )
+
+
+def _explain_poison_pill() -> str:
+    return _(
+        "A poison pill is a job whose process crashed three times while running it, the last time "
+        "with no other job. The usual cause is that it needs more memory than the worker may use."
     )
 
 

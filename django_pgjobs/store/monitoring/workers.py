@@ -46,6 +46,7 @@ class CrashedWorker:
 
     Attributes:
         job_names: the distinct names of those jobs.
+        jobs: how many there were, including muted ones.
         tenants: the tenants that they belong to, without 0.
         age: the time since its jobs were recovered or, until then, since it was last seen.
         recovered_at: when the reaper ended its attempts; None if it hasn't yet.
@@ -54,6 +55,7 @@ class CrashedWorker:
     """
 
     job_names: list[str]
+    jobs: int
     tenants: list[int]
     age: timedelta
     recovered_at: datetime | None

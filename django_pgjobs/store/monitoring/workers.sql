@@ -142,14 +142,23 @@ crashed AS (
     FROM lost
     WHERE lost.job_name <> ALL (%(muted_names)s::text[])
     GROUP BY lost.worker_id
+),
+-- Muted jobs count here, because they took memory too.
+in_flight AS (
+    SELECT lost.worker_id,
+        count(DISTINCT lost.job_id)::integer AS jobs
+    FROM lost
+    GROUP BY lost.worker_id
 )
 SELECT crashed.job_names,
+    in_flight.jobs,
     crashed.tenants,
     statement_timestamp() - coalesce(crashed.recovered_at, worker.heartbeat_at) AS age,
     crashed.recovered_at,
     worker.started_at,
     CASE WHEN worker.worker_id IS NOT NULL THEN greatest(worker.heartbeat_at, worker.started_at, crashed.claimed_at) END AS seen_at
 FROM crashed
+JOIN in_flight ON in_flight.worker_id = crashed.worker_id
 LEFT JOIN job_workers AS worker ON worker.worker_id = crashed.worker_id
 LEFT JOIN LATERAL (
     SELECT job_workers.release

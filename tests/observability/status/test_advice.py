@@ -142,6 +142,7 @@ def a_worker_that_vanished(site, request):
 def workers_that_keep_crashing(site, request):
     rows.crashed("gone:1:a", recovered=2 * MINUTE)
     rows.crashed("gone:2:a")
+    rows.crashed("gone:2:a")
 
 
 @case(Kind.KILLED_WHILE_STOPPING, "Lower SHUTDOWN_TIMEOUT", nearest="a_worker_that_vanished")
