@@ -418,6 +418,12 @@ MUTANTS = {
         "if not any(may(",
         "admin/overview/test_remedies.py::test_a_button_needs_the_permissions_of_its_page",
     ),
+    "the button that deletes dead jobs for every user": Mutant(
+        "admin/overview/fixes.py",
+        " and may(request.user, PURGE_JOB)",
+        "",
+        "admin/overview/test_remedies.py::test_deleting_dead_jobs_needs_its_own_permission",
+    ),
     "a lock's holder for a user of one tenant": Mutant(
         "observability/jobs/lock_waits.py",
         "if is_limited:",

@@ -22,6 +22,7 @@ from ...administration.operations import (
 )
 from ...administration.operations.limits import CHANGE_LIMIT
 from ...administration.operations.moves import MOVE_JOB
+from ...administration.operations.purges import PURGE_JOB
 from ...administration.operations.rescheduling import RESCHEDULE_JOB
 from ...administration.operations.steps import MESSAGE_JOB
 from ...administration.operations.tenant_caps import ADD_TENANT, CHANGE_TENANT
@@ -165,6 +166,7 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     main = _redrive(problem, request) or _action(problem.subject, problem.name, request)
     if main is None and buttons:
         main = buttons.pop(0)
+    buttons.append(_delete(problem, request))
     first, *others = [button for button in (main, *buttons) if button] or [link]
     return replace(
         first,
@@ -206,6 +208,21 @@ def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
     is_loss = problem.subject in {Subject.DEAD_JOBS, Subject.EXPIRED_JOBS}
     if not (is_loss and problem.name and may(request.user, REDRIVE_JOB)):
         return None
+    query = _filter_of_lost_jobs(problem, request)
+    return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
+
+
+def _delete(problem: Problem, request: HttpRequest) -> Fix | None:
+    """Return the button that deletes a problem's dead jobs, for those that can never succeed."""
+    is_dead = problem.subject == Subject.DEAD_JOBS
+    if not (is_dead and problem.name and may(request.user, PURGE_JOB)):
+        return None
+    # Jobs with another name can have the same fingerprint.
+    query = _filter_of_lost_jobs(problem, request) | {"job": problem.job_name}
+    return Fix(_("Delete jobs") + "…", admin_url(request, "completedjob", "purge", **query))
+
+
+def _filter_of_lost_jobs(problem: Problem, request: HttpRequest) -> dict[str, str]:
     since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
     query = {"status": "dead", "fingerprint": problem.name, "since": since}
     if problem.subject == Subject.EXPIRED_JOBS:
@@ -215,7 +232,7 @@ def _redrive(problem: Problem, request: HttpRequest) -> Fix | None:
     # For a user who is limited to some tenants, problems count the customers' faults too.
     if problem.job_name in EVENT_JOBS and tenants_of(request.user) is None:
         query["fault"] = "site"
-    return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
+    return query
 
 
 def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:

@@ -6,10 +6,17 @@ import re
 
 import pytest
 
-from django_pgjobs.models import ActiveJob, AuditEntry, JobWorker, Limit, TenantConfig
+from django_pgjobs.models import (
+    ActiveJob,
+    AuditEntry,
+    CompletedJob,
+    JobWorker,
+    Limit,
+    TenantConfig,
+)
 from django_pgjobs.observability.status.remedies import remedy
 from tests import factories
-from tests.admin.conftest import VIEW_ALL
+from tests.admin.conftest import VIEW_ALL, agree
 from tests.alerts.watching import alerts_within
 from tests.night import ADMIN
 from tests.observability import backlogs as rows
@@ -18,6 +25,7 @@ from tests.observability.backlogs import SECOND, ago, running_for, site
 __all__ = ["site"]
 
 CAP = "Cap this tenant…"
+DELETE = "Delete jobs…"
 
 
 def card_of(client, kind):
@@ -117,6 +125,32 @@ def test_the_button_redrives_the_parent_of_cancelled_jobs(admin_client, site):
     assert f"{parent.pk}/" in fix.url
     assert "redrive" in fix.url
     assert admin_client.get(fix.url).status_code == 200
+
+
+def test_a_folded_button_deletes_only_the_dead_jobs_of_its_problem(admin_client, site):
+    factories.dead_job(job_name="shop.resize", fingerprint="f1")
+    _problem, fix, visible, folded = card_of(admin_client, "dead_jobs")
+    assert ("Redrive…" in visible, DELETE in visible, DELETE in folded) == (True, False, True)
+    others = {
+        factories.dead_job(job_name="shop.resize", fingerprint="f2").pk,
+        factories.dead_job(job_name="shop.welcome", fingerprint="f1").pk,
+    }
+
+    confirmation = admin_client.get(fix.others[-1].url)
+    assert CompletedJob.objects.count() == 3
+    agree(admin_client, confirmation)
+
+    assert set(CompletedJob.objects.values_list("pk", flat=True)) == others
+
+
+@pytest.mark.parametrize("permission", ["redrive_job", "purge_job"])
+def test_deleting_dead_jobs_needs_its_own_permission(client_of, site, permission):
+    factories.dead_job(fingerprint="f1")
+
+    _problem, _fix, visible, folded = card_of(client_of(*VIEW_ALL, permission), "dead_jobs")
+
+    assert DELETE not in visible
+    assert (DELETE in folded) == (permission == "purge_job")
 
 
 def test_a_name_is_never_markup(admin_client, site):
