@@ -37,7 +37,7 @@ class MemoryTrimmer:
         self._trim = _find_trim()
         self._check_at = 0.0
         # The process's size and running jobs at the start, or after the last trim.
-        self._size = resident_bytes()
+        self._size = resident_bytes() if self._trim else 0
         self._running = 0
 
     def check(self, running: int) -> None:

@@ -109,7 +109,6 @@ class Worker:
         self._shrunk = sorted(wanted & options.shrunk_sizes.keys(), reverse=True)
         for name in self._shrunk:
             self._capacity.loads[name].shrunk_for = options.memory_bytes or 0
-        self._trimmer = MemoryTrimmer()
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
@@ -233,6 +232,7 @@ class Worker:
         ]
         detectors = [thread.stall_detector(limit) for thread in threads]
         detectors.append(self._pools.stall_detector(limit))
+        trimmer = MemoryTrimmer()
         checks = 0
         # After a hang this stays, so that the liveness probe fails even if the exit hangs too.
         vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
@@ -246,7 +246,7 @@ class Worker:
             checks += 1
             self._pools.check_gil()
             self._release_stalled()
-            self._trimmer.check(self._capacity.running)
+            trimmer.check(self._capacity.running)
             if len(self._feeds) > 1:
                 for feed in self._feeds:
                     feed.set_aside_unwritten()
