@@ -149,7 +149,7 @@ nullif(
         THEN jsonb_build_object('reruns', @time_note(extract(epoch FROM @job.scheduled_at)))
         ELSE '{}'
     END || coalesce(@meta, '{}'),
-    '{}'
+    CASE WHEN @job.meta IS NULL THEN '{}'::jsonb END
 )
 
 -- needs_handover(job): whether a superseded job has had its last attempt. Only cancel_superseded may end it.
