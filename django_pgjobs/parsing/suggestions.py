@@ -20,7 +20,7 @@ SYNONYMS: Final = {
 }
 
 #: The most names that one message lists.
-_LISTED: Final = 100
+_LISTED: Final = 200
 
 
 def suggest(name: str, known: Collection[str]) -> str:

@@ -98,7 +98,7 @@ def _is_only_text(text: str) -> bool:
         with suppress(ValueError):
             kind(text)
             return False
-    return bool(text)
+    return bool(text.strip())
 
 
 def may_be_hash(tenant: object) -> bool:
@@ -150,10 +150,10 @@ def tenant_problems(tenant: object) -> list[str]:
     if type(tenant) is HashedTenant or (type(tenant) is int and abs(tenant) < 2**63):
         return []
     problem = (
-        "tenant must be a whole number of at most 63 bits, a UUID, a non-empty string or a saved "
+        "tenant must be a whole number of at most 63 bits, a UUID, a non-blank string or a saved "
         f"model instance, not {short_repr(tenant)}."
     )
-    if isinstance(tenant, str) and tenant:
+    if isinstance(tenant, str) and tenant.strip():
         problem += (
             " As a string, it is another tenant than as a number or a UUID. Say which you mean, "
             "with tenant_number(), int() or UUID()."

@@ -11,6 +11,7 @@ import pytest
 from django.core.management import CommandError, get_commands, load_command_class
 
 from django_pgjobs import operations as ops
+from django_pgjobs.administration import bulk
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob, CronSchedule
 from django_pgjobs.operations import Person, UnfinishedFilter, UnsuccessfulFilter
@@ -96,7 +97,11 @@ HARMLESS = {
 
 
 def rows():
-    models = (ActiveJob, CompletedJob, BulkAct, CronSchedule)
+    """Return the jobs and schedules, once any bulk action has done its work."""
+    for action in BulkAct.objects.all():
+        bulk.work_on(action.pk)
+        action.delete()
+    models = (ActiveJob, CompletedJob, CronSchedule)
     return [list(model.objects.order_by("pk").values()) for model in models]
 
 

@@ -184,10 +184,16 @@ class TestCurrentTenant:
 
         assert noop.enqueue().tenant_id == 0
 
-    def test_it_must_be_a_number(self, settings):
+    def test_it_may_be_a_string(self, settings):
         settings.TENANT = "acme"
 
-        with pytest.raises(InvalidOption, match=r"CURRENT_TENANT.*not 'acme'"):
+        assert noop.enqueue().tenant == "acme"
+
+    @pytest.mark.parametrize("text", ["7", " "])
+    def test_it_must_name_one_tenant(self, settings, text):
+        settings.TENANT = text
+
+        with pytest.raises(InvalidOption, match=rf"CURRENT_TENANT.*not '{text}'"):
             noop.enqueue()
 
     def test_a_wrong_path_is_reported_by_the_checks(self, settings):

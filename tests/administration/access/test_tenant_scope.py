@@ -186,7 +186,8 @@ def test_a_count_leaves_out_the_dead_jobs_of_other_tenants():
     for tenant in (OWN, OTHER):
         factories.dead_job(attempt=1, tenant_id=tenant)
 
-    for tenant, count in {None: 1, OWN: 1, OTHER: 0}.items():
+    assert operations.count_matching(ANNA, UnsuccessfulFilter()) == 1
+    for tenant, count in {OWN: 1, OTHER: 0}.items():
         assert operations.count_matching(ANNA, UnsuccessfulFilter(tenant=tenant)) == count
 
 
@@ -219,7 +220,8 @@ def test_a_bulk_action_keeps_the_scope_of_its_request(actor, tenant, cancelled):
     for one in (0, OWN, OTHER):
         factories.pending_job(tenant_id=one)
 
-    bulk.work_on(bulk.ask(actor, "cancel", UnfinishedFilter(tenant=tenant), total=1).pk)
+    wanted = UnfinishedFilter() if tenant is None else UnfinishedFilter(tenant=tenant)
+    bulk.work_on(bulk.ask(actor, "cancel", wanted, total=1).pk)
 
     act = BulkAct.objects.get()
     assert [job.tenant_id for job in CompletedJob.objects.all()] == act.tenants == cancelled
