@@ -32,6 +32,8 @@ def test_arguments_never_appear_outside_the_tables(tmp_path):
         "DJANGO_SETTINGS_MODULE": "tests.acceptance.settings",
         "PGJOBS_TEST_SETTINGS": json.dumps({"ENCRYPTION_KEYS": [new_key()]}),
         "PGJOBS_TEST_FOLDER": str(tmp_path),
+        # A job reads the command lines of all processes.
+        "PGJOBS_COLD_STARTS": "1",
     }
     with (
         # pg_stat_activity shows whatever is in a statement's text.
