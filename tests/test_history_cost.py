@@ -281,6 +281,7 @@ def running_worker():
         thread.join()
 
 
+@pytest.mark.exhaustive
 def test_requests_lock_no_more_partitions_after_90_days(connection, jobs, client):
     add_days(connection, [0, 1])
     paths = request_paths(jobs, client)

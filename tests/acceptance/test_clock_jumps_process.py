@@ -58,7 +58,7 @@ def set_clock(server, offset):
     new.replace(server.data_dir / "offset")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("successor", sample(["standby", "new", "once"]))
 def test_a_forward_jump_takes_no_job_from_a_healthy_worker(
     own_server, own_processes, tmp_path, successor

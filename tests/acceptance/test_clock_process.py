@@ -14,7 +14,7 @@ from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import ROOT, wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ from tests.fix_workers import wait_until
 #: Longer than the test: only the button ends it.
 LEASE = timedelta(minutes=5)
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(300)]
 
 
 @pytest.fixture

@@ -96,7 +96,7 @@ def test_a_force_stop_through_pgpool_spares_the_session_of_an_older_worker(proce
     assert processes.status_of(job.id) == "cancelled"
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_writes_that_look_like_reads_reach_the_primary(processes):
     settings = {"allow_sql_comments": "on", "write_function_list": "some_other_function"}
     with (

@@ -125,7 +125,7 @@ def test_a_callback_that_cannot_run_is_shown_as_cancelled(admin_client):
     assert "still not met" in again.text
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_pages_and_actions_work_without_time_zones(connection, admin_client, settings, request):
     settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
     connections.close_all()

@@ -26,7 +26,7 @@ urlpatterns = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.urls(__name__)
 def test_each_model_works_alone(connection, admin_client, subtests, monkeypatch):
     monkeypatch.setattr(list_page, "PAGE", 3)

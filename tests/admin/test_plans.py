@@ -14,7 +14,7 @@ from django_pgjobs.store.monitoring.server import limit_run_time
 from tests.admin.conftest import url
 from tests.fix_database import empty_tables
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 #: Rows that a page may examine in these tests, far fewer than the tables hold.
 LIMIT = 2_000

@@ -48,7 +48,7 @@ ACTIONS = [
 ANSWERS = {"reason": "A test.", "at": "2099-01-01T03:14", "priority": "5", "target": "2 min"}
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_every_action_works_without_scripts(visitor, pages, subtests, settings):
     settings.PGJOBS = {"LEASE_DURATION": timedelta(hours=2)}

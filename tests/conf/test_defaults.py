@@ -160,7 +160,7 @@ def test_the_guide_says_how_long_retries_last(settings):
     assert tuple(duration(retry_duration(None, int(one))) for one in attempts) == column
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_an_outage_of_an_hour_kills_none_of_a_thousand_jobs(echo):
     """Each job has its own clock, which moves by exactly the delays that the server draws."""
     conf, start, worker = get_settings(), factories.server_now(), {"worker_id": factories.WORKER}

@@ -82,7 +82,7 @@ for name in ("build_report", "name_session"):
     print([job.result for job in jobs])
 """
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 @pytest.mark.timeout(600)

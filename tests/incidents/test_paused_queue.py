@@ -6,7 +6,7 @@ import pytest
 
 from tests.incidents.on_call import OnCall
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 
 def test_a_paused_queue_is_reported_once_and_resumed(site):

@@ -177,7 +177,7 @@ def test_an_idle_connection_is_closed(server, monkeypatch):
     assert not smtp._idle
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_reset_overtakes_a_limited_newsletter_over_tls(processes, settings, tmp_path):
     count = int(os.environ.get("PGJOBS_EMAILS", "120"))
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

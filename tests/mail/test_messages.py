@@ -115,7 +115,7 @@ def send_both_ways(build):
 KINDS = [plain, html, non_ascii, latin1, lazy, legacy_image, modern_image, forwarded, subclass]
 
 
-@pytest.mark.parametrize("build", [*KINDS, pytest.param(large, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("build", [*KINDS, pytest.param(large, marks=pytest.mark.exhaustive)])
 def test_the_server_receives_the_same_bytes(server, build):
     send_both_ways(build)
 

@@ -86,7 +86,7 @@ def test_the_other_commands_that_read_work(pooled):
         assert output_of(f"pgjobs_{command[0]}", *command[1:])
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_every_page_of_the_admin_opens(settings, admin_client):
     settings.PGJOBS = {"LISTEN": False}
 

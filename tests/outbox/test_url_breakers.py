@@ -55,7 +55,7 @@ def test_a_host_with_a_working_url_is_not_down(receiver):
 
 
 @pytest.mark.parametrize("count", [1, 12])
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_an_outage_costs_few_requests_and_no_attempts(receiver, count):
     receiver.outage = "500"
     addresses = urls(receiver, 200, count) * (12 // count)

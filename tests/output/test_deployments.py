@@ -170,7 +170,7 @@ def test_the_tags_are_live_wherever_a_library_puts_them(deploy, tmp_path, librar
     check_no_polls(page)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("server", SERVERS)
 def test_events_arrive_while_the_job_runs_and_across_reconnects(deploy, tmp_path, server):
     page, job = deploy(server), answer.enqueue(str(tmp_path))

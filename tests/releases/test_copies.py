@@ -76,7 +76,7 @@ def contents(site):
     return re.sub("[()]", "", "".join(site.schema())), counts(site)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_the_guides_step_lets_a_backup_replace_an_existing_database(site, tmp_path):
     blocks = [block.code for block in blocks_of(DOCS / "operate/databases.md")]
     (drop_keys,) = [code for code in blocks if "DROP CONSTRAINT" in code]

@@ -44,7 +44,7 @@ def add_day(site, day):
         )
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_backup_replaces_a_database_with_other_partitions(site, tmp_path):
     site.settings += "DATABASES['default']['AUTOCOMMIT'] = False"
     for text in read_migrations():

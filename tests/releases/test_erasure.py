@@ -19,7 +19,7 @@ from tests.app.jobs import echo
 from tests.releases.catalog import Release
 from tests.releases.sites import Site
 
-pytestmark = [pytest.mark.slow]
+pytestmark = [pytest.mark.exhaustive]
 
 V0_7 = Release("f15eafeb01ff56b094cd6bfb61cb27aff94e1595", format=9, rolling=True)
 V0_9_1 = Release("22b2062c089ae299db2c5a767d0d46f315b71ea8", format=11, rolling=True)

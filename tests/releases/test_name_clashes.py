@@ -43,7 +43,7 @@ def add_app(site, folder, table, managed=True):
     site.manage("makemigrations", "shop", "--skip-checks")
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_every_clash_is_named_and_a_schema_of_our_own_ends_it(site):
     site.manage("migrate", "auth")
     site.connection.execute(THEIRS)

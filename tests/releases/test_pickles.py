@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 RECENT = {release.format: release for release in RELEASES if release.format >= 9}
 
 
-@pytest.mark.parametrize("release", sample(RECENT.values()), ids=str)
+@pytest.mark.parametrize("release", sample(reversed(RECENT.values())), ids=str)
 def test_pickles_load_in_both_directions(site, code_of, release):
     site.manage("migrate")
     old = site.python("pickles.py", code=code_of(release))

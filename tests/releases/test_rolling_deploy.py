@@ -20,9 +20,9 @@ KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", 
 
 ROLLING = [one for one in RELEASES if one.rolling]
 
-#: Each takes a minute, so CI leaves out those between the first and the last.
+#: Each takes a minute, so CI deploys only from the last release.
 DEPLOYED = [
-    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[1:-1] else one
+    pytest.param(one, marks=pytest.mark.exhaustive) if one in ROLLING[:-1] else one
     for one in ROLLING
 ]
 

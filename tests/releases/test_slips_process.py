@@ -8,7 +8,7 @@ import pytest
 
 from tests.fix_workers import PATIENCE
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 JOBS = """
 from datetime import timedelta

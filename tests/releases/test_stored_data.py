@@ -15,7 +15,7 @@ FORMAT_1, FORMAT_2 = RELEASES[:2]
 
 #: The oldest data passes through every migration, and the newest has every kind of row.
 UPGRADED = [
-    pytest.param(release, marks=pytest.mark.exhaustive) if release in RELEASES[2:-1] else release
+    pytest.param(release, marks=pytest.mark.exhaustive) if release in RELEASES[1:-1] else release
     for release in RELEASES
 ]
 

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.definitions.arguments.encryption import new_key
 from tests.releases.catalog import RELEASES
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.exhaustive
 
 JOBS = """
 from django.core.exceptions import ValidationError

@@ -110,7 +110,7 @@ def test_a_worker_that_may_not_store_declarations_runs_jobs(site):
         assert owner.execute("SELECT status FROM jobs_completed").fetchall() == [("completed",)]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_with_the_recommended_settings_a_worker_starts_only_with_its_grants(site, tmp_path):
     (tmp_path / "strict.py").write_text(f"from tests.settings import *\nPGJOBS = {RECOMMENDED}")
     worker = ["pgjobs_worker", "--until-empty", "--settings=strict", f"--pythonpath={tmp_path}"]

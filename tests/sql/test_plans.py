@@ -85,6 +85,7 @@ def test_dead_jobs_with_one_error_are_found_without_reading_the_others(db, plann
     assert of_history == {"jobs_completed_fingerprint"}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("file", PROTOCOL, ids=lambda file: file.name)
 def test_a_plan_made_while_the_queue_was_empty_is_good_when_it_fills(tables, file):
     with connect_worker("default", "pgjobs test") as connection:

@@ -122,7 +122,7 @@ def test_a_bulk_insert_runs_in_a_decorated_function():
     assert enqueued(noop) == []
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.django_db
 def test_a_handler_may_enqueue_more_than_a_thousand_jobs(declare):
     @declare

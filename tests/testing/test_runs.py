@@ -543,7 +543,7 @@ def test_a_breaker_opens_and_closes_by_the_outcomes_of_its_jobs(declare):
     assert outcomes(run_jobs()) == [("completed", "completed")] * 4
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_no_job_dies_of_an_outage_behind_a_breaker(declare):
     is_up = False
 

@@ -63,7 +63,7 @@ def test_a_hook_must_be_a_plain_function_without_arguments(hook):
         on_process_start(hook)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 # The third call is that of the first child.
 @pytest.mark.parametrize("failing", ["1", pytest.param("1 3", marks=pytest.mark.exhaustive)])
 def test_workers_and_children_run_jobs_only_after_their_hooks(processes, failing):

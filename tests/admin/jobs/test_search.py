@@ -116,7 +116,7 @@ def links(response):
     return [note.url for note in response.context["notes"] if note.url]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("status", ["dead", pytest.param("failed", marks=pytest.mark.exhaustive)])
 def test_every_spelling_finds_the_job_and_no_other(operator, status):
     add_job(status)
@@ -216,7 +216,7 @@ def test_the_list_of_attempts_takes_the_same_ids(operator):
         assert ids(operator.get(ATTEMPTS, {"q": text})) == [1317]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_any_text_gives_jobs_or_an_explanation(operator):
     add_job()
     parts = [*BY_ID, *BY_COLUMN, *BY_PAYLOAD, *"\"'\\%_[]{}()=:,*?$\n\x1b😀", "9" * 30, "1e400"]

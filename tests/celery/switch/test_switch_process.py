@@ -13,7 +13,7 @@ import redis
 from tests import fix_workers
 from tests.outbox.conftest import broker  # noqa: F401
 
-pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.django_db(transaction=True)]
 
 PROJECT = "tests.celery.switch.project"
 NAMED_APP = json.dumps({"CELERY_APP": f"{PROJECT}.app"})

@@ -54,7 +54,7 @@ def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
     assert not JobWorker.objects.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("pool", "place"),
     sample(

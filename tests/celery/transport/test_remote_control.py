@@ -67,7 +67,7 @@ def ask(app, command, limit=1, **arguments):
     return {node: reply for one in replies for node, reply in one.items()}
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_a_worker_obeys_commands_and_sends_events(app, start, noted, settings):
     keys = [new_key()]
     settings.PGJOBS = {**settings.PGJOBS, "ENCRYPTION_KEYS": keys}

@@ -191,7 +191,7 @@ expressions = st.builds(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @settings(max_examples=300, deadline=None)
 @given(
     change=st.deferred(lambda: st.sampled_from(all_changes())),

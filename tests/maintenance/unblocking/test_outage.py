@@ -86,7 +86,7 @@ def _exchange_at_once(monkeypatch):
     monkeypatch.setattr(tally_module, "_EVERY", 0.0)
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 def test_no_job_dies_of_an_hour_of_outage_and_all_run_after_it(connection):
     site = Site(connection)
     factories.pending_jobs(20)

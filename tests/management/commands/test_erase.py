@@ -46,7 +46,7 @@ def count(*options, **keywords):
     return answer("pgjobs_erase", *options, dry_run=True, **keywords)["matching"]
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("is_encrypted", [False, True])
 def test_an_argument_is_found_in_any_ordinary_spelling(settings, is_encrypted):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": is_encrypted}

@@ -43,7 +43,7 @@ def server(tables):
         wrapper.close()
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("kind", "words"), [("standby", "standby, so"), ("read_only", "is read-only")]
 )

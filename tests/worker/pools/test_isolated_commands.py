@@ -38,6 +38,7 @@ def test_each_run_has_its_own_process_and_all_of_its_output(processes, enqueue):
     assert "not captured" in worker.output()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("flags", [(), ("--process-concurrency", "2")])
 def test_commands_run_side_by_side_and_leave_no_process(processes, enqueue, flags):
     worker = processes.worker(*flags, durations={"TIMEOUT_GRACE": 1})

@@ -48,6 +48,7 @@ def hang():
         threading.Event().wait(0.02)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("ending", ["timeout", "async timeout", "force stop"])
 def test_a_shared_executor_keeps_what_other_jobs_use(declare, worker, gate, busy, ending):
     ran, submitted, cancelled = [], threading.Event(), threading.Event()
@@ -123,6 +124,7 @@ def test_a_job_that_keeps_its_partial_work_keeps_its_calls(declare, worker, gate
     assert (ended.status, ran) == ("completed", ["kept"])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("is_shared", [True, False])
 def test_calls_in_processes_are_cancelled_or_killed(declare, worker, gate, tmp_path, is_shared):
     os.mkfifo(pipe := tmp_path / "pipe")
