@@ -5,10 +5,12 @@ A library may hide that error: Django's password reset only logs it. So these wa
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+import django
 from django.conf import settings
 from django.core.checks import CheckMessage, Tags, Warning, register
 from django.core.exceptions import ImproperlyConfigured
@@ -93,10 +95,13 @@ def _shards_of_mail() -> list[str]:
 
 def _queues_mail() -> bool:
     """Return whether the project uses our backend or a subclass. This imports its backends."""
-    if mailers := getattr(settings, "MAILERS", None):
+    mailers = getattr(settings, "MAILERS", None)
+    if django.VERSION >= (6, 1) and mailers is not None:
         paths = [mailer["BACKEND"] for mailer in mailers.values() if "BACKEND" in mailer]
     else:
-        paths = [settings.EMAIL_BACKEND]
+        # Django 6.1 warns of reading it, even in a project that doesn't set it.
+        with warnings.catch_warnings(action="ignore"):
+            paths = [settings.EMAIL_BACKEND]
     for path in paths:
         # The first email reports a backend that can't be imported.
         with suppress(ImportError, ImproperlyConfigured):
