@@ -1,132 +1,134 @@
-"""A worker returns the memory of a burst to the operating system."""
+"""A worker's memory follows its concurrency, however slow its log or its database is."""
 
 from __future__ import annotations
 
-import ctypes
-import json
-import platform
-from pathlib import Path
-from types import SimpleNamespace
+import gc
+import logging
+import threading
+import weakref
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
-from django_pgjobs.worker import memory
-from tests.factories import pending_job
-from tests.fix_workers import wait_until
+from django_pgjobs import enqueue_many
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.worker.capacity import Load
+from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
+from tests.fix_workers import PATIENCE
+from tests.worker.attempts import attempt_of
+from tests.worker.in_process import MOMENT, wait_for_all, worker
+from tests.worker.running import run_attempt
+
+__all__ = ["worker"]
 
 
-class Heap:
-    """A process's size in megabytes, its C library and its clock."""
-
-    def __init__(self):
-        self.size = self.used = 100
-        self.trims = 0
-        self.now = 0.0
-        self.trim_takes = 0.0
-        self.trimmer = None
-
-    def malloc_trim(self, pad):
-        self.trims += 1
-        self.size = self.used
-        self.now += self.trim_takes
-
-    def run(self, seconds, *, running=0):
-        """Return the number of trims in that time."""
-        before = self.trims
-        for _ in range(seconds):
-            self.now += 1
-            self.trimmer.check(running)
-        return self.trims - before
+class Upload:
+    def __init__(self, alive):
+        alive.add(self)
 
 
-@pytest.fixture
-def heap(monkeypatch):
-    heap = Heap()
-    monkeypatch.setattr(memory, "sys", SimpleNamespace(platform="linux"))
-    monkeypatch.setattr(ctypes, "CDLL", lambda name: heap)
-    monkeypatch.setattr(memory, "resident_bytes", lambda: heap.size)
-    monkeypatch.setattr(memory, "monotonic", lambda: heap.now)
-    monkeypatch.setattr(memory, "thread_time", lambda: heap.now)
-    heap.trimmer = memory.MemoryTrimmer()
-    return heap
+@contextmanager
+def log_that_calls(before):
+    """Yield the ids of the jobs that are logged as dead. Keeps no record, and so no traceback."""
+    deaths = []
 
+    def note(record):
+        if hasattr(record, "outcome"):
+            before()
+            if record.levelno == logging.ERROR:
+                deaths.append(record.job_id)
+        return False
 
-def test_a_process_that_has_hardly_grown_is_left_alone(heap):
-    heap.size = 109
-
-    assert heap.run(5, running=10) + heap.run(5) == 0
-
-
-@pytest.mark.parametrize("used", [100, 500])
-def test_growth_is_trimmed_once_even_if_it_stays_in_use(heap, used):
-    heap.size = 600
-    heap.used = used
-
-    assert heap.run(5) == 1
-    assert heap.size == used
-
-
-@pytest.mark.parametrize(("size", "running"), [(1000, 1), (600, 10)])
-def test_a_trim_during_a_burst_is_repeated_after_it(heap, size, running):
-    heap.size = heap.used = 1000
-    assert heap.run(5, running=10) == 1
-
-    heap.size = size
-    heap.used = 100
-
-    assert heap.run(5, running=running) == 1
-    assert heap.size == 100
-
-
-def test_a_slow_trim_is_followed_by_a_long_pause(heap):
-    heap.trim_takes = 0.5
-    heap.size = 600
-    assert heap.run(1) == 1
-
-    heap.size = 600
-
-    assert heap.run(9) == 0
-    assert heap.run(1) == 1
-
-
-def test_nothing_happens_without_glibc(heap, monkeypatch):
-    monkeypatch.setattr(ctypes, "CDLL", lambda name: object())
-    heap.trimmer = memory.MemoryTrimmer()
-    heap.size = 600
-
-    assert heap.run(5) == 0
-
-
-def test_a_size_that_cannot_be_read_is_read_again_later(heap, monkeypatch):
-    def fail():
-        raise ImportError("resource: Too many open files")
-
-    heap.size = 600
-    with monkeypatch.context() as patch:
-        patch.setattr(memory, "resident_bytes", fail)
-        assert heap.run(1) == 0
-
-    assert heap.run(1) == 1
-
-
-def megabytes_of(pid, field="VmRSS"):
-    status = Path(f"/proc/{pid}/status").read_text(encoding="utf-8")
-    return int(status.partition(f"{field}:")[2].split()[0]) // 1024
+    logger = logging.getLogger("django_pgjobs.worker")
+    logger.addFilter(note)
+    try:
+        yield deaths
+    finally:
+        logger.removeFilter(note)
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="Only glibc can be trimmed.")
-@pytest.mark.parametrize("pool", ["threads", "processes"])
-def test_a_process_shrinks_after_a_burst(processes, pool):
-    settings = {"JOB_MODULES": ["tests.worker.burst_jobs"]}
-    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings)
-    processes.worker("--process-concurrency=1")
-    first = pending_job(job_name=f"burst.{pool}")
-    pid = processes.wait_for_start(first.id)
-    idle = megabytes_of(pid)
+@pytest.mark.parametrize("pool", ["threads", "async"])
+def test_failures_wait_for_a_slow_log(connection, declare, worker, pool):
+    started, unlogged = [], []
 
-    pending_job(job_name=f"burst.{pool}", payload={"megabytes": 200})
-    processes.wait_until_empty()
+    def fail():
+        started.append(None)
+        unlogged.append(len(started) - len(deaths))
+        raise ValueError
 
-    assert megabytes_of(pid, "VmHWM") > idle + 150
-    wait_until(lambda: megabytes_of(pid) <= 1.3 * idle, "the process shrinks", patience=20)
+    async def afail():
+        fail()
+
+    handler = declare(name="tests.fails", max_attempts=1)(afail if pool == "async" else fail)
+    enqueue_many(handler.prepare() for _ in range(80))
+    with log_that_calls(lambda: connection.execute("SELECT pg_sleep(0.02)")) as deaths, worker():
+        wait_for_all()
+
+    assert max(unlogged) <= 25
+    assert len(set(deaths)) == 80
+
+
+@pytest.mark.slow
+def test_a_hung_log_stops_no_work_holds_few_jobs_and_loses_no_death(declare, worker):
+    alive, release = weakref.WeakSet(), threading.Event()
+
+    @declare(name="tests.fails", max_attempts=1)
+    def handler():
+        raise ValueError(Upload(alive))
+
+    enqueue_many(handler.prepare() for _ in range(100))
+    with log_that_calls(lambda: release.wait(2 * PATIENCE)) as deaths, worker():
+        wait_for_all()
+        held = len(alive)
+        release.set()
+
+    assert held <= 25
+    assert len(set(deaths)) == 100
+
+
+def test_errors_in_reference_cycles_are_collected(declare, worker):
+    alive, thresholds = weakref.WeakSet(), gc.get_threshold()
+
+    @declare(name="tests.fails", max_attempts=1)
+    def handler():
+        error = ValueError(Upload(alive))
+        raise error
+
+    enqueue_many(handler.prepare() for _ in range(60))
+    gc.set_threshold(10**9)
+    try:
+        with log_that_calls(lambda: None), worker():
+            wait_for_all()
+        assert len(alive) < 60
+    finally:
+        gc.set_threshold(*thresholds)
+
+
+def test_a_timeout_that_is_no_longer_needed_holds_no_job():
+    def handler():
+        pass
+
+    registry, watch = Registry(), DeadlineWatch()
+    registry.add(JobDefinition(name="tests.job", function=handler, timeout=1000 * MOMENT))
+    attempt = attempt_of()
+    context = weakref.ref(attempt.context)
+    # In this thread, pytest-django would block the cleanup of an earlier test's connection, and
+    # pytest would keep the logged traceback, whose frames hold the job.
+    with ThreadPoolExecutor(1) as executor:
+        executor.submit(run_attempt, attempt, registry, watch).result()
+    del attempt
+    gc.collect()
+    watch.stop()
+
+    assert context() is None
+
+
+@pytest.mark.parametrize(("size", "room"), [(100, 2000), (2**20, 26), (2**30, 10)])
+def test_fewer_jobs_are_prefetched_if_their_arguments_are_large(size, room):
+    load = Load(10, payload_bytes=size)
+    load.run_time.note(1e-6)
+
+    assert load.room == room
