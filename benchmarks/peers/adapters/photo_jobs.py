@@ -44,7 +44,7 @@ def thumbnail() -> None:
 
 @declare
 def mail() -> None:
-    """Stand in for a short job that somebody is waiting for."""
+    """Stand in for a short job that a user is waiting for."""
     _note("mail")
 
 
