@@ -1,4 +1,4 @@
-"""Fixtures live in modules beside this one, named ``fix_*.py``, one for each concern."""
+"""Load each module of ``fixtures/`` as a plugin, and keep garbage collection cheap."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 pytest_plugins = [
-    f"{__package__}.{path.stem}"
-    for path in sorted(Path(__file__).parent.glob("fix_*.py"))
+    f"{__package__}.fixtures.{path.stem}"
+    for path in sorted(Path(__file__).with_name("fixtures").glob("[!_]*.py"))
     # `make test` doesn't install Playwright.
-    if path.stem != "fix_browser" or find_spec("playwright")
+    if path.stem != "browser" or find_spec("playwright")
 ]
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import psycopg
 
 from django_pgjobs.producer.jobs import Job
-from tests.fix_workers import ROOT, wait_until
+from tests.fixtures.workers import ROOT, wait_until
 from tools.postgres import PostgresServer, Setting
 
 

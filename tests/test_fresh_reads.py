@@ -12,7 +12,7 @@ from django.utils.connection import ConnectionDoesNotExist
 
 from django_pgjobs.models import ActiveJob
 from tests.app.jobs import noop
-from tests.fix_database import url_of
+from tests.fixtures.database import url_of
 
 PROGRAM = """
 import sys

@@ -48,7 +48,7 @@ from django_pgjobs.views import output_url, progress_url
 from django_pgjobs.worker.worker import Worker, WorkerOptions
 from tests import factories
 from tests.app import tasks
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.outbox.targets import SHELF
 
 pytestmark = pytest.mark.slow

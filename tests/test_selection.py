@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.conf import get_settings
-from tests.fix_selection import is_in_part, parse_part
-from tests.fix_timing import seconds_by_folder
+from tests.fixtures.selection import is_in_part, parse_part
+from tests.fixtures.timing import seconds_by_folder
 from tests.suite_settings import base_settings
 from tests.tiers import sample, tier_of
 

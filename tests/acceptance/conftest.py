@@ -9,8 +9,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.fix_database import url_of
-from tests.fix_workers import Processes, running_processes
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import Processes, running_processes
 from tests.own_server import migrated_server
 from tools.postgres import PostgresServer
 

@@ -20,7 +20,7 @@ from tests.acceptance.jobs import (
     quick,
     stubborn_async,
 )
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -6,8 +6,8 @@ import pytest
 
 from tests.acceptance.jobs import STEPS, stepping
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import wait_until
 from tests.own_server import insert_job
 
 pytestmark = pytest.mark.slow

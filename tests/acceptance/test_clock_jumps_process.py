@@ -12,7 +12,7 @@ import pytest
 
 from tests import factories
 from tests.acceptance.jobs import gated, quick
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.own_server import insert_job, migrated_server
 from tests.tiers import sample
 from tools import postgres

@@ -12,7 +12,7 @@ import pytest
 
 from tests import factories
 from tests.acceptance.jobs import gated, quick
-from tests.fix_workers import ROOT, wait_until
+from tests.fixtures.workers import ROOT, wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -10,8 +10,8 @@ import pytest
 
 from tests.acceptance.jobs import gated, quick
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import running_processes, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import running_processes, wait_until
 
 pytestmark = pytest.mark.slow
 

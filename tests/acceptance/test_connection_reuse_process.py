@@ -15,7 +15,7 @@ from tests.acceptance.reuse_jobs import (
     session_of_thread,
 )
 from tests.acceptance.workers import result_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.acceptance.jobs import gated_in_transaction, quick
 from tests.acceptance.workers import PURPOSES, STANDBY
-from tests.fix_database import url_of
-from tests.fix_workers import running_processes, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import running_processes, wait_until
 
 pytestmark = pytest.mark.exhaustive
 

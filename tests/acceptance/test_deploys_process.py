@@ -11,7 +11,7 @@ import pytest
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
 from tests import factories
 from tests.acceptance.workers import kill_and_reap, wait_for_heartbeats
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.administration.workers import drain_worker, resume_worker, run_jobs_of
 from tests.acceptance.jobs import gated, quick
-from tests.fix_workers import state_of, wait_until
+from tests.fixtures.workers import state_of, wait_until
 
 pytestmark = pytest.mark.slow
 

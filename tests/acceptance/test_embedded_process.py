@@ -11,7 +11,7 @@ from tests.acceptance.fork_jobs import async_orm_after, executors_after, leave_c
 from tests.acceptance.jobs import gated, quick
 from tests.acceptance.web_servers import GUNICORN, WEB, serving
 from tests.acceptance.workers import is_gone
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.slow

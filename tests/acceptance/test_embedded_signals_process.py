@@ -10,7 +10,7 @@ import pytest
 
 from tests.acceptance.jobs import gated
 from tests.acceptance.web_servers import GUNICORN, WEB, serving
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from django_pgjobs.exceptions import OperationError
 from tests.acceptance.jobs import gated
 from tests.acceptance.web_servers import GUNICORN, WEB
 from tests.docs.blocks import DOCS, blocks_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 #: Replaces the tests' LOGGING by a site's own, sends a request and waits until a job has failed.

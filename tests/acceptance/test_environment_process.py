@@ -9,7 +9,7 @@ from django.core.management import CommandError, call_command
 
 from django_pgjobs.models.internal import EnvironmentMark
 from tests.app.jobs import noop
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -19,7 +19,7 @@ from tests.acceptance.jobs import (
     quick,
     stay_behind,
 )
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

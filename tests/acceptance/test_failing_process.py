@@ -15,7 +15,7 @@ from tests.acceptance.jobs import (
     poison,
     quick,
 )
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from django.contrib.auth.models import Group
 from django_pgjobs import operations
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import CompletedJob, JobAttempt
-from tests.fix_workers import PATIENCE, state_of, wait_until
+from tests.fixtures.workers import PATIENCE, state_of, wait_until
 
 from . import hung_jobs as jobs
 

@@ -15,7 +15,7 @@ from tests.acceptance.fork_jobs import (
     leave_child,
 )
 from tests.acceptance.workers import is_gone, result_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -9,8 +9,8 @@ import pytest
 
 from django_pgjobs.worker.pools.process_runner import _signals_blocked
 from tests.acceptance.hosts import FILES, JOBS, Project, exhaustive
-from tests.fix_database import database
-from tests.fix_workers import wait_until
+from tests.fixtures.database import database
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

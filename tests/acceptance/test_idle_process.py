@@ -8,7 +8,7 @@ from collections import Counter
 import psycopg
 import pytest
 
-from tests.fix_workers import ROOT, running_processes, wait_until
+from tests.fixtures.workers import ROOT, running_processes, wait_until
 from tests.own_server import insert_job, migrated_server
 
 from .jobs import quick

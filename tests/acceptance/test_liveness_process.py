@@ -14,8 +14,8 @@ import pytest
 
 from tests.acceptance.jobs import freeze, quick
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import PATIENCE, ROOT, running_processes, state_of, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import PATIENCE, ROOT, running_processes, state_of, wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

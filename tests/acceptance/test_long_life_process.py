@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs import enqueue_many
 from tests.acceptance.jobs import ask_often, gated, hog
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

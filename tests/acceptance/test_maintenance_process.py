@@ -12,7 +12,7 @@ from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.models import ActiveJob, BulkAct
 from tests import factories
 from tests.acceptance.jobs import gated, quick
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

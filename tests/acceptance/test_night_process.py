@@ -22,7 +22,7 @@ from django_pgjobs.administration.targets import set_target
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability.database import server_checks
 from tests.acceptance.jobs import bill, call_back, gated, quick
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 #: Longer than the test: only the button ends it.
 LEASE = timedelta(minutes=5)

@@ -10,8 +10,8 @@ from psycopg import sql
 
 from django_pgjobs.models import ActiveJob
 from tests.acceptance import outage_jobs as jobs
-from tests.fix_database import url_of
-from tests.fix_workers import wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.slow

@@ -13,9 +13,9 @@ from django_pgjobs.administration import operations
 from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CronSchedule, TenantConfig
 from tests.acceptance.jobs import gated, gated_in_transaction, quick, quick_pair
-from tests.fix_database import url_of
-from tests.fix_pgbouncer import session_state
-from tests.fix_workers import running_processes, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.pgbouncer import session_state
+from tests.fixtures.workers import running_processes, wait_until
 from tools.pgbouncer import PgBouncer
 
 pytestmark = pytest.mark.exhaustive

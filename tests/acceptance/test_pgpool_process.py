@@ -14,7 +14,7 @@ from django_pgjobs.store.execute import execute
 from django_pgjobs.store.monitoring.jobs import comment_of
 from tests import factories
 from tests.acceptance import pgpool_jobs as jobs
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.own_server import migrated_server
 from tools.debian import ProgramError
 from tools.pgpool import find_pgpool, running_pgpool

@@ -9,8 +9,8 @@ import psycopg
 import pytest
 
 from tests.acceptance.pool_mode_jobs import count_users
-from tests.fix_pgbouncer import Balancer, session_state
-from tests.fix_workers import wait_until
+from tests.fixtures.pgbouncer import Balancer, session_state
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -29,7 +29,7 @@ from tests.acceptance.jobs import (
     until_stopping,
 )
 from tests.acceptance.workers import is_gone, result_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

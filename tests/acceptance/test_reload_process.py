@@ -10,7 +10,7 @@ from textwrap import dedent
 import pytest
 
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

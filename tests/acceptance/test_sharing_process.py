@@ -12,7 +12,7 @@ import pytest
 from django_pgjobs import operations
 from tests.acceptance import sharing_jobs as jobs
 from tests.acceptance.workers import is_gone
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

@@ -6,7 +6,7 @@ import pytest
 
 from tests import factories
 from tests.acceptance.jobs import bystander
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

@@ -12,7 +12,7 @@ from time import monotonic
 
 import pytest
 
-from tests.fix_workers import PATIENCE, ROOT, wait_until
+from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 from tools.postgres import PostgresServer
 
 pytestmark = pytest.mark.exhaustive

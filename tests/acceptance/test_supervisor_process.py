@@ -9,7 +9,7 @@ import pytest
 
 from tests.acceptance.jobs import gated, quick
 from tests.acceptance.workers import is_gone
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

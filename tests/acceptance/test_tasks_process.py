@@ -10,7 +10,7 @@ from django_pgjobs.adapters.compat import TaskResultStatus
 from django_pgjobs.exceptions import LeaseLost, ProcessDied
 from tests import factories
 from tests.app import tasks
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -12,7 +12,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.status.health import read_health
 from tests.acceptance.jobs import quick
 from tests.chaos.proxy import Proxy
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.exhaustive

@@ -12,7 +12,7 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
 from tests.acceptance.jobs import enqueue_late, quick
 from tests.app.jobs import fail, noop
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

@@ -13,7 +13,7 @@ from tests.acceptance.jobs import (
     quick,
     quick_apart,
 )
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.exhaustive
 

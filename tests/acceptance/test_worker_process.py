@@ -27,7 +27,7 @@ from tests.acceptance.jobs import (
     quick,
     until_cancelled,
 )
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.tiers import sample
 
 pytestmark = pytest.mark.slow

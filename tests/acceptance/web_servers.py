@@ -8,7 +8,7 @@ import signal
 from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
 
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 WEB = "tests.acceptance.web"
 GUNICORN = "gunicorn --bind 127.0.0.1:0 --graceful-timeout 120 --timeout 120"

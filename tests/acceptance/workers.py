@@ -7,7 +7,7 @@ from pathlib import Path
 
 from django_pgjobs.models import ActiveJob, JobWorker
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.store import calls
 
 PURPOSES = """

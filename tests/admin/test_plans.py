@@ -12,7 +12,7 @@ from django_pgjobs.admin.jobs import counts as job_counts
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.monitoring.server import limit_run_time
 from tests.admin.conftest import url
-from tests.fix_database import empty_tables
+from tests.fixtures.database import empty_tables
 
 pytestmark = pytest.mark.exhaustive
 

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from django_pgjobs.maintenance.partitions import Partitioner
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

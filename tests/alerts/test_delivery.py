@@ -25,7 +25,7 @@ from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
 from tests.alerts.watching import received
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.security.roles import create_role
 
 pytestmark = pytest.mark.quick

@@ -18,7 +18,7 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.models import CronSchedule
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.observability.backlogs import ago
 
 MINUTE, HOUR, DAY = timedelta(minutes=1), timedelta(hours=1), timedelta(days=1)

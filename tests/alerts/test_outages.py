@@ -13,7 +13,7 @@ from django_pgjobs.alerts.watcher import Watcher
 from django_pgjobs.conf import get_settings
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests.alerts.watching import received
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.tiers import sample
 
 __all__ = ["received"]

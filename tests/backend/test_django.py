@@ -13,7 +13,7 @@ from django.test import override_settings
 
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.models import ActiveJob
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tools.upstream_tests import FetchError, find_tests
 
 if django.VERSION < (6, 0):

@@ -19,7 +19,7 @@ from django_pgjobs.adapters.compat import (
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.exceptions import InvalidPayload, JobTimeout, PayloadTooLarge
 from tests.app import tasks
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = [pytest.mark.quick, pytest.mark.usefixtures("worker")]
 

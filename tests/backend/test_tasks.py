@@ -12,7 +12,7 @@ from django_pgjobs.backend.tasks import find_task, job_name_of
 from django_pgjobs.definitions.registry import registry
 from tests import app
 from tests.app import tasks
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.quick
 

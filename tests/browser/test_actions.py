@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig, TenantConfig
 from tests import factories
-from tests.fix_browser import has_theme
+from tests.fixtures.browser import has_theme
 from tests.night import ADMIN
 
 #: The page, the buttons to press one after the other, and the action name in the audit log.

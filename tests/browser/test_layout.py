@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.admin.jobs import list_page
-from tests.fix_browser import has_overflow
+from tests.fixtures.browser import has_overflow
 
 #: Makes every text from users one long word.
 LENGTHEN = """

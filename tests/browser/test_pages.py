@@ -15,7 +15,7 @@ import pytest
 from django_pgjobs.admin.jobs import list_page
 from tests import factories
 from tests.browser.viewing import IS_COMPLETE
-from tests.fix_browser import check_accessibility, has_overflow
+from tests.fixtures.browser import check_accessibility, has_overflow
 from tests.tiers import sample
 
 #: Width, whether it is dark, and which pages; None for all.

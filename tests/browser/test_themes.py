@@ -7,7 +7,7 @@ from django.apps import apps
 
 from django_pgjobs.admin.jobs import list_page
 from tests.browser.viewing import IS_COMPLETE
-from tests.fix_browser import has_theme
+from tests.fixtures.browser import has_theme
 
 SAMPLE = ("jobs dead", "schedules", "list attempts", "health")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.celery.kills.running import run_kills
-from tests.fix_database import url_of
+from tests.fixtures.database import url_of
 from tests.tiers import sample
 
 pytestmark = pytest.mark.slow

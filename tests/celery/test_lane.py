@@ -26,7 +26,7 @@ from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery
 from tests.app.jobs import echo, echo_async, pay
 from tests.docs.blocks import DOCS, blocks_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.invariants import check_invariants
 from tests.outbox.brokers import LONG_RUN
 from tests.outbox.conftest import broker  # noqa: F401

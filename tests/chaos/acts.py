@@ -17,7 +17,7 @@ from django_pgjobs.store.sql import statement
 from tests.chaos.faults import FAILOVER, UPGRADE, Fault
 from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
-from tests.fix_workers import PATIENCE, ROOT, Process
+from tests.fixtures.workers import PATIENCE, ROOT, Process
 from tests.own_server import make_synchronous
 from tests.suite_settings import switches
 

@@ -16,7 +16,7 @@ from tests.chaos.acts import Chaos
 from tests.chaos.faults import Fault, rolling_upgrade
 from tests.chaos.site import Place, Site, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
-from tests.fix_workers import ROOT, wait_until
+from tests.fixtures.workers import ROOT, wait_until
 from tests.ledger import read_ledger
 from tests.reports import observer
 from tests.reports.invariant import find_misreports, keep_ends

@@ -17,7 +17,7 @@ import psycopg
 
 from tests.chaos.forks import Forked
 from tests.chaos.proxy import Proxy
-from tests.fix_workers import PATIENCE, ROOT, Process
+from tests.fixtures.workers import PATIENCE, ROOT, Process
 from tests.ledger import VARIABLE
 from tools.machine import command_line
 from tools.postgres import PostgresServer

@@ -6,8 +6,8 @@ import psycopg
 import pytest
 
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import wait_until
 
 
 @pytest.fixture

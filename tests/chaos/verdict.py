@@ -14,7 +14,7 @@ import psycopg
 
 from tests.chaos.gates import GateJudge
 from tests.chaos.site import Site
-from tests.fix_workers import Process
+from tests.fixtures.workers import Process
 from tests.invariants import check_invariants, make_ledger
 from tests.ledger import Ledger, fill_enqueued, fill_executed, read_ledger
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.combinations import ledger
 from tests.combinations.report import count_events, describe, find_violations
 from tests.combinations.run import CURRENT_CODE, play
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 
 
 def parse_options():

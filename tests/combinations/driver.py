@@ -20,7 +20,7 @@ from django.db import connection
 
 from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
-from tests.fix_workers import PATIENCE, Processes
+from tests.fixtures.workers import PATIENCE, Processes
 from tests.reports.invariant import find_misreports, keep_ends
 from tests.suite_settings import switches
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import django_pgjobs
 from tests.combinations import ledger
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tests.reports import observer
 from tests.suite_settings import ORIGINAL
 from tools.postgres import PostgresServer

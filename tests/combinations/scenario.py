@@ -21,7 +21,7 @@ from tests.combinations import ledger
 from tests.combinations.client import Client, pick
 from tests.combinations.jobs import JOBS, release
 from tests.combinations.plan import Request
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 #: Seconds after which an open request commits, in case the scenario is waiting for its locks.
 LONGEST_REQUEST = 2.5

@@ -15,7 +15,7 @@ import pytest
 from django.core.management import get_commands, load_command_class
 
 from django_pgjobs.management.worker_process import SLACK
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.programs import require_program
 
 from .blocks import DOCS

@@ -19,7 +19,7 @@ from tests.chaos.run import drain, leave
 from tests.chaos.site import TABLES, Place, Site
 from tests.chaos.verdict import Verdict, judge
 from tests.failover.cluster import Node, cluster, wait_for
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tests.ledger import VARIABLE, read_ledger
 
 COMMANDS: Final = {

@@ -10,7 +10,7 @@ from threading import Event
 import psycopg
 import pytest
 
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.incidents.site import PATIENCE, migrated_site
 
 SECONDS = 60 * int(os.environ.get("PGJOBS_CALM_MINUTES", "30"))

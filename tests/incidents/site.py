@@ -15,7 +15,7 @@ from typing import Any
 import psycopg
 
 from example_project.mail import MailCatcher, mail_catcher
-from tests.fix_workers import ROOT, wait_until
+from tests.fixtures.workers import ROOT, wait_until
 from tools.postgres import PostgresServer
 
 PATIENCE = 180

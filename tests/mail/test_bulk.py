@@ -18,7 +18,7 @@ from django_pgjobs.mail import EmailBackend, email_options, smtp
 from django_pgjobs.mail.options import read_limits
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.mail.sending import ANN, recipients, send
 from tests.security.certificates import write_certificate
 

@@ -8,7 +8,7 @@ from django.core.mail.backends.smtp import EmailBackend
 from django_pgjobs.mail import email_options, smtp
 from django_pgjobs.testing import run_jobs
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.mail.sending import ANN, BOB, CAT, send
 
 IDLE_TIMEOUT = smtp._IDLE_TIMEOUT

@@ -15,7 +15,7 @@ from django_pgjobs.store.maintenance.database_state import (
 )
 from django_pgjobs.store.maintenance.indexes import list_unfit_indexes
 from tests import factories
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store import rows
 
 

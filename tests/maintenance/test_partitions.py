@@ -20,7 +20,7 @@ from django_pgjobs.store.maintenance.partitions import (
     list_partitions,
 )
 from tests import factories
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store import calls, rows
 
 pytestmark = pytest.mark.quick

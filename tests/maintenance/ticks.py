@@ -18,7 +18,7 @@ from django_pgjobs.store.maintenance.upkeep import find_maintenance_work
 from django_pgjobs.store.sql import statement
 from django_pgjobs.store.steps import insert_message
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 HOUR = timedelta(hours=1)
 

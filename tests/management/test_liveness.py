@@ -20,7 +20,7 @@ from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.process_changes import temporary_changes
 from django_pgjobs.worker.run.stopping.deadlines import Alarm
 from django_pgjobs.worker.worker import ExitReason, Worker, WorkerOptions
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 #: Enough checks without progress for a loop to count as stalled.
 CHECKS = 1_000

@@ -10,7 +10,7 @@ import tempfile
 from collections import defaultdict
 from pathlib import Path
 
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tests.model.cases import describe
 from tests.model.run import CURRENT_CODE, passed_by, run_driver, shortened
 

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 
 from tests.combinations.run import CURRENT_CODE
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tests.suite_settings import ORIGINAL
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.fix_workers import PATIENCE, ROOT
+from tests.fixtures.workers import PATIENCE, ROOT
 
 PROGRAM = """
 import logging

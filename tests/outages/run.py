@@ -8,7 +8,7 @@ from time import monotonic, sleep
 
 from django.db import transaction
 
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.outages import jobs
 from tests.outages.cases import (
     BEFORE,

@@ -16,7 +16,7 @@ from django.conf import settings
 from django.core.management import call_command
 
 from tests.chaos.forks import Forked
-from tests.fix_workers import Process
+from tests.fixtures.workers import Process
 from tests.ledger import VARIABLE
 from tests.outages.cases import MAINTENANCE, WORKER
 from tests.outages.injector import Injector

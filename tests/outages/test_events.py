@@ -11,8 +11,8 @@ import pytest
 
 from tests.acceptance.jobs import gated, gated_atomic
 from tests.chaos.proxy import Proxy
-from tests.fix_database import url_of
-from tests.fix_workers import running_processes, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import running_processes, wait_until
 from tests.outages.event_jobs import charge, decline
 from tests.own_server import insert_job, make_synchronous, migrated_server
 from tests.releases.sites import Site

@@ -27,7 +27,7 @@ from aiokafka import AIOKafkaConsumer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 
 from tests.chaos.proxy import Proxy
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tools.machine import LOOPBACK, accepts_connections, free_port
 
 #: The number of events for ``make brokers``; 0 in other runs.

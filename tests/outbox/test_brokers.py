@@ -17,7 +17,7 @@ from django_pgjobs.outbox import AsyncTarget, Event, publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import run_jobs
 from tests.chaos.proxy import Proxy
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tools.machine import LOOPBACK, free_port
 
 from .kafka_proxy import KafkaProxy

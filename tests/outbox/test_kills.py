@@ -16,7 +16,7 @@ from django_pgjobs.administration.operations import close_breaker
 from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
 from django_pgjobs.outbox import new_event
 from tests.acceptance.conftest import own_processes, own_server, reconnect  # noqa: F401
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.shards.conftest import alias_for
 
 from .brokers import BROKERS, LONG_RUN

@@ -23,7 +23,7 @@ from django_pgjobs.outbox.http_requests import HOOKS
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.outbox.webhooks import Webhooks
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.outbox.webhooks import (
     configure,
     deliver,

@@ -15,7 +15,7 @@ from django_pgjobs.observability.status.health import read_symptoms
 from django_pgjobs.observability.status.problems import Kind
 from django_pgjobs.outbox import new_event, publish
 from django_pgjobs.testing import advance, run_jobs
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 #: What a receiver sends before it trickles a response that never ends.
 TRICKLES = {

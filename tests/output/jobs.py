@@ -10,7 +10,7 @@ from pathlib import Path
 from django.db import connection
 
 from django_pgjobs import JobContext, job
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 
 def _speak(context: JobContext, until: str) -> None:

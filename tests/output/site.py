@@ -11,7 +11,7 @@ from django.template import RequestContext, Template
 from django.urls import include, path
 
 from django_pgjobs import JobContext, job, views
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 PAGE = """<!doctype html>{% load static %}<html><head><title>Chat</title>
 <meta name="csp-nonce" content="{{ csp_nonce }}">

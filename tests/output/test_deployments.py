@@ -15,8 +15,8 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from tests.app.jobs import noop
 from tests.browser.viewing import LISTEN as LOG_FINISHED
 from tests.browser.viewing import finish
-from tests.fix_browser import TIMEOUT
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.browser import TIMEOUT
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.programs import require_program
 from tools.machine import free_port
 

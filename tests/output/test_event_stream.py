@@ -13,7 +13,7 @@ from django_pgjobs import Batch, views
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.handles import following
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 from .jobs import says
 

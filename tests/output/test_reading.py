@@ -20,7 +20,7 @@ from django_pgjobs.store.output import read_output
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import output_url, progress_url
 from tests.admin.conftest import client_of, operator, url, viewer  # noqa: F401 - fixtures
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 from .jobs import says
 

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 
 def add_worker(connection, name: str, *, idle: bool = True, queue: str = "default") -> None:

@@ -9,7 +9,7 @@ from django.db import connection as django_connection
 
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.store import calls
 
 WAITERS = "SELECT FROM pg_stat_activity WHERE %s = ANY (pg_blocking_pids(pid))"

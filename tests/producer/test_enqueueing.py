@@ -25,7 +25,7 @@ from django_pgjobs.producer.keys.key_order import INSERT_AT_MOST
 from django_pgjobs.states import JobStatus
 from tests import factories
 from tests.app.jobs import add, collect, echo, noop, send
-from tests.fix_database import TIMEOUT, wait_until_blocked
+from tests.fixtures.database import TIMEOUT, wait_until_blocked
 from tests.store.calls import complete
 from tests.store.rows import select
 

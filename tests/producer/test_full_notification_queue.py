@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.store.enqueue import enqueue_job_and_wake, wake_workers
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tests.producer.database_errors import FILL, USAGE, fill
 from tests.store.calls import new_job
 from tools.postgres import PostgresServer

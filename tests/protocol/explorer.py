@@ -20,7 +20,7 @@ from typing import Any
 
 import psycopg
 
-from tests.fix_database import TIMEOUT, empty_rows
+from tests.fixtures.database import TIMEOUT, empty_rows
 from tests.invariants import check_invariants
 
 from .pauses import FUNCTION, FUNCTION_PAUSES, paused, replaced_functions, use_statements

@@ -23,7 +23,7 @@ from django_pgjobs.store.gates.admission import Entry
 from django_pgjobs.store.gates.dependencies import Dependency, add_dependencies
 from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
-from tests.fix_database import conninfo_of, wait_until_blocked
+from tests.fixtures.database import conninfo_of, wait_until_blocked
 from tests.store import calls
 from tests.store.calls import new_job
 from tests.worker.claims import claimer

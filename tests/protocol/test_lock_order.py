@@ -22,8 +22,8 @@ from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
 from tests.factories import WORKER
-from tests.fix_database import TIMEOUT, wait_until_blocked
-from tests.fix_workers import wait_until
+from tests.fixtures.database import TIMEOUT, wait_until_blocked
+from tests.fixtures.workers import wait_until
 from tests.producer.races import WAITERS, start
 from tests.store import calls
 

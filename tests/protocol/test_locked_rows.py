@@ -44,7 +44,7 @@ from django_pgjobs.worker.finish.tally import Tally
 from django_pgjobs.worker.unblocker import Unblocker
 from tests import factories
 from tests.factories import WORKER
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.invariants import check_invariants
 from tests.store.calls import BACKOFF, claim_jobs
 

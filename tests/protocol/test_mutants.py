@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fix_database import empty_rows
+from tests.fixtures.database import empty_rows
 
 from .explorer import Explorer, Scenario, replaced_statements
 from .mutants import MUTANTS

@@ -36,7 +36,7 @@ from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from django_pgjobs.store.maintenance.upkeep import expire_jobs, reap_leases
 from django_pgjobs.store.redrives import redrive_jobs
 from tests import factories
-from tests.fix_database import empty_rows
+from tests.fixtures.database import empty_rows
 from tests.invariants import check_invariants
 from tests.store.calls import BACKOFF, claim_jobs, new_job
 

@@ -22,7 +22,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.unblocking.gates import GateKeeper
 from django_pgjobs.store.claim import ClaimedJob, stage_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
-from tests.fix_database import empty_rows
+from tests.fixtures.database import empty_rows
 from tests.invariants import check_invariants
 from tests.store import calls
 from tests.worker.turns import Turns

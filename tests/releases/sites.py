@@ -17,8 +17,8 @@ import pytest
 from psycopg import sql
 
 import django_pgjobs
-from tests.fix_database import database, url_of
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.database import database, url_of
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.plugin_database import STARTUP
 from tools.postgres_binaries import find_binaries

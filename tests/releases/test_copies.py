@@ -9,7 +9,7 @@ import psycopg
 import pytest
 
 from tests.docs.blocks import DOCS, blocks_of
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.releases.sites import new_site
 from tests.tiers import sample
 from tools.postgres import PostgresServer

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.invariants import check_invariants
 from tests.releases.catalog import RELEASES
 from tests.releases.sites import TODAY

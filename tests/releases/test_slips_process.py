@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 pytestmark = pytest.mark.exhaustive
 

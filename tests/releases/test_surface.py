@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import django_pgjobs
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tests.releases.catalog import RELEASES
 from tests.releases.surface import ROOT, SNAPSHOT, broken, read_snapshot, read_surface
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from psycopg.rows import namedtuple_row
 
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.reports.observer import live_workers, read_notes
 
 KEEP_ENDS = """

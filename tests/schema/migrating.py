@@ -8,7 +8,7 @@ from django.core.management import call_command
 from django.db import connections
 from psycopg import conninfo as conninfos
 
-from tests.fix_database import database
+from tests.fixtures.database import database
 
 RELATIONS = """
     SELECT pg_class.relname, pg_class.relkind::text

@@ -13,8 +13,8 @@ from django.db.migrations.loader import MigrationLoader
 from django_pgjobs.migrations import _waiting
 from django_pgjobs.migrations._indexes import SMALL_BYTES
 from django_pgjobs.migrations._sql import read_sql
-from tests.fix_database import url_of
-from tests.fix_workers import wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import wait_until
 
 ENQUEUE = "SELECT pgjobs_enqueue('a', jsonb_build_object('a', repeat('a', 1000)))"
 IS_VALID = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('jobs_active_names')"

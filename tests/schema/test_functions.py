@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.store.monitoring.schema import read_schema
 from django_pgjobs.store.sql import read_sources
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tools.plans import PACKAGE, find_unreleased, generate, read_functions, write
 
 pytestmark = pytest.mark.django_db

@@ -7,7 +7,7 @@ from django.core.management.base import CommandError
 from django.db import OperationalError, connections
 
 from django_pgjobs.migrations import _sql, _waiting
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 SCRIPT = "LOCK TABLE queue_config; LOCK TABLE tenant_config; INSERT INTO tenant_config VALUES (7)"
 

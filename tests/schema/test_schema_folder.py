@@ -7,7 +7,7 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tools.plans import PACKAGE, read_functions
 
 pytestmark = [pytest.mark.quick, pytest.mark.django_db]

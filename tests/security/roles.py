@@ -13,8 +13,8 @@ from django.db import connections
 from psycopg import sql
 
 from django_pgjobs.management.role_script import ROLES, role_script
-from tests.fix_database import url_of
-from tests.fix_workers import ROOT
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import ROOT
 
 OUTPUT = """
 GRANT SELECT ON pgjobs_output, pgjobs_steps TO shop_web;

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tools.postgres_binaries import find_binaries
 
 

@@ -16,7 +16,7 @@ from django_pgjobs.models import Quota
 from tests.admin.rows import every_url, jobs_of
 from tests.administration.actions import ACTS
 from tests.app.jobs import noop
-from tests.fix_workers import running_processes
+from tests.fixtures.workers import running_processes
 from tests.security.roles import (
     create_role,
     cursor,

@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs.management.role_script import ROLES
 from django_pgjobs.observability.database.setup_checks import check_roles
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 from tests.security.roles import Site, names_of, run_command
 from tools.recommended import RECOMMENDED
 

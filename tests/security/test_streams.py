@@ -15,7 +15,7 @@ from django_pgjobs import views
 from django_pgjobs.producer.handles import following
 from django_pgjobs.store.roles import read_tenant_setting, set_tenant_setting
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.output.jobs import says
 from tests.security.roles import OUTPUT, create_role
 

@@ -8,7 +8,7 @@ from django.db import connections
 
 from django_pgjobs.store.connections.sessions import connect
 from tests.app.jobs import noop
-from tests.fix_workers import running_processes
+from tests.fixtures.workers import running_processes
 from tests.own_server import insert_job, migrated_server
 from tests.security.certificates import write_certificate
 from tools.postgres_binaries import give_to_server

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 sentry_sdk = pytest.importorskip("sentry_sdk")
 pytestmark = pytest.mark.exhaustive

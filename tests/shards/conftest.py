@@ -13,7 +13,7 @@ from django.db.migrations.recorder import MigrationRecorder
 from django_pgjobs.migrations._sql import make_tables
 from django_pgjobs.observability.database.schema import list_unapplied
 from django_pgjobs.store.shards.ids import number_shard
-from tests.fix_database import database, empty_tables
+from tests.fixtures.database import database, empty_tables
 from tools.machine import free_port
 
 ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]

@@ -29,7 +29,7 @@ from django_pgjobs.shards import ask_each, on_shard
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.admin.conftest import agree
-from tests.fix_database import database
+from tests.fixtures.database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
 from .jobs import fail, where

@@ -30,7 +30,7 @@ from django_pgjobs.testing import (
 )
 from tests import factories
 from tests.app.jobs import noop
-from tests.fix_database import database
+from tests.fixtures.database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
 from .jobs import call_home, gather, hand_on, resume, where

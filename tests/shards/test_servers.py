@@ -18,8 +18,8 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob, CompletedJob, TenantConfig
 from django_pgjobs.shards import ask_each, shard_of
 from tests.acceptance.jobs import count_async, gated, quick, quick_apart
-from tests.fix_database import empty_tables
-from tests.fix_workers import Processes, wait_until
+from tests.fixtures.database import empty_tables
+from tests.fixtures.workers import Processes, wait_until
 from tests.invariants import check_invariants
 from tools.postgres import PostgresServer
 

@@ -15,7 +15,7 @@ from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.shards import on_shard
 from django_pgjobs.store.steps import insert_message
 from django_pgjobs.testing import advance, run_jobs
-from tests.fix_database import conninfo_of
+from tests.fixtures.database import conninfo_of
 
 from .conftest import ABROAD, down, layout
 from .jobs import resume, where

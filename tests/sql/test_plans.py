@@ -15,7 +15,7 @@ import pytest
 from django_pgjobs.observability.database.plans import judge_statements, nodes
 from django_pgjobs.store.connections.sessions import connect as connect_worker
 from django_pgjobs.store.sql import statement
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tests.sql.statements import PROTOCOL
 
 from .plans import (

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.observability.database.plans import nodes
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tests.sql.statements import PROTOCOL
 
 from .plans import fill_rows, generic_plan, reads_table

@@ -18,7 +18,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.steps import Step, begin_wait, insert_message, save_step
 from django_pgjobs.testing import advance
 from tests.app.jobs import noop
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.steps.suspending import status, suspend
 from tests.worker.resuming import begin, lose
 from tests.worker.turns import worker

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests import factories
-from tests.fix_database import FIRST_EPOCHS
+from tests.fixtures.database import FIRST_EPOCHS
 
 
 @pytest.fixture(autouse=True)

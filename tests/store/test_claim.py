@@ -15,7 +15,7 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.store.claim import find_orphaned_claims, list_queues, stage_jobs, tenants_walked
 from tests import factories
 from tests.factories import WORKER
-from tests.fix_database import FIRST_EPOCHS
+from tests.fixtures.database import FIRST_EPOCHS
 from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant
 
 pytestmark = pytest.mark.quick

@@ -13,7 +13,7 @@ from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.finish import Ending, end_attempts
 from tests import factories
 from tests.factories import WORKER, running_job
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store import rows
 from tests.store.access import database_access
 from tests.store.calls import BACKOFF, claim_jobs, end

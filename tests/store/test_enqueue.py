@@ -23,7 +23,7 @@ from django_pgjobs.store.enqueue import (
     reserve_ids,
 )
 from tests import factories
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store.access import database_with_first_epochs
 from tests.store.calls import new_job
 

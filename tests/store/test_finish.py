@@ -18,7 +18,7 @@ from django_pgjobs.store.finish import (
 )
 from tests import factories
 from tests.factories import WORKER, running_job
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store import rows
 from tests.store.access import database_access
 from tests.store.calls import (

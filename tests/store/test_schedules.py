@@ -24,7 +24,7 @@ from django_pgjobs.store.schedules import (
     skip_slots,
 )
 from tests import factories
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.invariants import check_invariants
 from tests.store import calls
 from tests.store.access import database_access

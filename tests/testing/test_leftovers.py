@@ -16,7 +16,7 @@ from django.utils.functional import SimpleLazyObject
 from django_pgjobs.definitions.attempts.timeouts import uninterruptible
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import PATIENCE, state_of, wait_until
+from tests.fixtures.workers import PATIENCE, state_of, wait_until
 
 pytestmark = [
     pytest.mark.django_db,

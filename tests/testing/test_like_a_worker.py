@@ -11,7 +11,7 @@ from django.db import DatabaseError, connection, transaction
 
 from django_pgjobs import JobContext, aget_job, get_job
 from django_pgjobs.testing import run_jobs
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 
 def eventually(read):

@@ -11,8 +11,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.fix_database import url_of
-from tests.fix_workers import ROOT, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import ROOT, wait_until
 from tools.machine import accepts_connections
 from tools.pgbouncer import PgBouncer, PgBouncerError
 

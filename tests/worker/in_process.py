@@ -15,7 +15,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.worker import Worker
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 MOMENT = timedelta(seconds=0.2)
 

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from tests.fix_database import url_of
-from tests.fix_workers import PATIENCE, ROOT
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import PATIENCE, ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.worker.attempts import attempt_of
 from tests.worker.in_process import MOMENT, wait_for_all, worker
 from tests.worker.running import run_attempt

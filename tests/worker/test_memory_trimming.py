@@ -12,7 +12,7 @@ import pytest
 
 from django_pgjobs.worker import memory
 from tests.factories import pending_job
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 
 class Heap:

@@ -9,7 +9,7 @@ import psycopg
 
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.service_thread import ServiceThread
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 
 def test_a_service_recovers_and_reconnects_after_a_failover(tables):

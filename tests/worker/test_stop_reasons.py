@@ -17,7 +17,7 @@ from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.watchdog import VitalThread
 from django_pgjobs.worker.worker import ExitReason, Worker
 from tests import factories
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.in_process import die
 from tests.worker.options import worker_options

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from django_pgjobs.worker.supervisor import Supervisor
-from tests.fix_workers import run_without_threads, wait_until
+from tests.fixtures.workers import run_without_threads, wait_until
 
 #: Reads its lifeline to the end; exits with the code that is given to it.
 OBEYS = "cat /dev/fd/{lifeline} >/dev/null; exit {code}"

@@ -10,7 +10,7 @@ import pytest
 
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from django_pgjobs.worker.watchdog import running_aside
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 
 @pytest.fixture

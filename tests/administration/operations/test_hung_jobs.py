@@ -21,8 +21,8 @@ from django_pgjobs.store.hung_jobs import report_inspection
 from django_pgjobs.store.monitoring.jobs import comment_of
 from tests import factories
 from tests.factories import WORKER
-from tests.fix_database import url_of
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.store import calls
 
 MINUTE = timedelta(minutes=1)

@@ -14,8 +14,8 @@ from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import noop
-from tests.fix_database import TIMEOUT
-from tests.fix_workers import wait_until
+from tests.fixtures.database import TIMEOUT
+from tests.fixtures.workers import wait_until
 
 MOVE = partial(operations.move, queue="other")
 PRIORITIZE = partial(operations.prioritize, priority=5)

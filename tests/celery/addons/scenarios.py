@@ -23,7 +23,7 @@ from opentelemetry import trace
 from playwright.sync_api import sync_playwright
 from redbeat import RedBeatSchedulerEntry
 
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.programs import require_program
 from tools.machine import free_port
 

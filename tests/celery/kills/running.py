@@ -16,7 +16,7 @@ from typing import Any
 
 import psycopg
 
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 
 #: The steps of a workflow: two in a chain, a header of six, its body, and one more.
 STEPS, HEADER, BODY = range(10), range(2, 8), 8

@@ -21,7 +21,7 @@ from django.utils.html import strip_tags
 from django.utils.timezone import now
 from django_scopes import scopes_disabled
 
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 
 def rows(model, app="pretixbase"):

@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 
 import psycopg
 
-from tests.fix_database import database, url_of
-from tests.fix_workers import ROOT
+from tests.fixtures.database import database, url_of
+from tests.fixtures.workers import ROOT
 from tests.outbox.brokers import redis_in
 from tools.upstream_tests import find_tests
 

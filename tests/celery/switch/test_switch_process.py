@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 import redis
 
-from tests import fix_workers
+from tests.fixtures import workers
 from tests.outbox.conftest import broker  # noqa: F401
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.django_db(transaction=True)]
@@ -20,8 +20,8 @@ NAMED_APP = json.dumps({"CELERY_APP": f"{PROJECT}.app"})
 STEPS = ("first", "second", "late", "large", "retried", "left", "right", "body")
 
 #: Up to five processes start at once.
-PATIENCE = 4 * fix_workers.PATIENCE
-wait_until = partial(fix_workers.wait_until, patience=PATIENCE)
+PATIENCE = 4 * workers.PATIENCE
+wait_until = partial(workers.wait_until, patience=PATIENCE)
 
 
 class Site:

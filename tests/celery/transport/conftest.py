@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.celery.broker import bus
 from django_pgjobs.celery.running.definitions import register
 from django_pgjobs.definitions.registry import registry
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 from . import tasks
 

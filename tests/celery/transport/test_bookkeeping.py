@@ -19,7 +19,7 @@ from django_pgjobs.celery import shared_connections
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.connections.poolers import read_backend
 from tests.celery.transport.workers import configure, events
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.tiers import sample
 
 from . import tasks, untidy

@@ -15,7 +15,7 @@ from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models.celery import CeleryBusMessage
 from django_pgjobs.store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from tests.celery.transport.roles import acting_as
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 from . import tasks
 

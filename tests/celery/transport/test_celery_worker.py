@@ -18,7 +18,7 @@ from django_pgjobs import operations
 from django_pgjobs.models import CompletedJob, JobAttempt, JobWorker
 from tests.app.jobs import noop
 from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
-from tests.fix_workers import state_of, wait_until
+from tests.fixtures.workers import state_of, wait_until
 from tests.tiers import sample
 
 from . import tasks

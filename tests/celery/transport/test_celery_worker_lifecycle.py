@@ -16,8 +16,8 @@ from django import db
 from django_pgjobs import operations
 from django_pgjobs.models import CompletedJob, JobWorker
 from tests.celery.transport.workers import configure, ended, error_of, events, hang, job_of, start
-from tests.fix_database import url_of
-from tests.fix_workers import wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import wait_until
 from tests.shards import conftest as sharding
 from tests.tiers import sample
 

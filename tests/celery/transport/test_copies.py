@@ -7,7 +7,7 @@ from django.core.management import call_command
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.models.internal import EnvironmentMark
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 from . import tasks, workers
 

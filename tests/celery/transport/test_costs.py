@@ -9,8 +9,8 @@ import pytest
 from django_pgjobs.models.celery import CeleryBusMessage
 from tests.acceptance.workers import PURPOSES, STANDBY
 from tests.celery.transport.workers import configure, events
-from tests.fix_database import url_of
-from tests.fix_workers import PATIENCE, running_processes, wait_until
+from tests.fixtures.database import url_of
+from tests.fixtures.workers import PATIENCE, running_processes, wait_until
 
 from . import tasks
 

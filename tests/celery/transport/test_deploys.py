@@ -10,7 +10,7 @@ import pytest
 from django_pgjobs.models import JobAttempt
 from tests.acceptance.workers import kill_and_reap, wait_for_heartbeats
 from tests.celery.transport.workers import configure, events, job_of, start
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 from . import tasks
 

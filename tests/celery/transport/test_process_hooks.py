@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.models import JobAttempt
 from tests.acceptance.workers import add_hook
 from tests.celery.transport.workers import events, start
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 from . import tasks
 

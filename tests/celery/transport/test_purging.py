@@ -20,7 +20,7 @@ from django_pgjobs.testing import run_jobs
 from tests.celery.transport.personal_data import EMAIL, tables_with, waiting, wire
 from tests.celery.transport.roles import acting_as
 from tests.celery.transport.workers import error_of, events, start
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.shards import conftest as sharding
 
 from . import tasks

@@ -12,7 +12,7 @@ from django_pgjobs.administration.privacy.erased_tasks import SETTLE
 from django_pgjobs.celery.running.lifecycle import CeleryExtension, install
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.options import connections_needed
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.worker.registries import options
 
 

@@ -13,7 +13,7 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import JobAttempt
 from django_pgjobs.models.celery import CeleryBusMessage
 from tests import factories
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 from . import tasks
 

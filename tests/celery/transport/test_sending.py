@@ -27,7 +27,7 @@ from django_pgjobs.celery.messages import read_call, task_id_of
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import eager_jobs, run_jobs
-from tests.fix_workers import PATIENCE, ROOT
+from tests.fixtures.workers import PATIENCE, ROOT
 
 from . import tasks
 

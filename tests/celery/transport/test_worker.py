@@ -11,7 +11,7 @@ from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostErr
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.celery.transport.workers import configure, error_of, events
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 from . import tasks
 

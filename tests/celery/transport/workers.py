@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from tests.celery.transport import tasks
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 
 @pytest.fixture

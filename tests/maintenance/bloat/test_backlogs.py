@@ -13,7 +13,7 @@ from django_pgjobs.store.maintenance.epochs import (
     write_floors,
 )
 from tests import factories
-from tests.fix_database import empty_rows
+from tests.fixtures.database import empty_rows
 from tests.maintenance.held_vacuum import ENQUEUE, claims, forgotten, keep, keeper, live
 from tests.store import calls
 

@@ -7,7 +7,7 @@ from datetime import timedelta
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance.epochs import read_epochs, set_waiting_floor
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.maintenance.held_vacuum import claims, forgotten, keep, keeper
 
 __all__ = ["forgotten", "keep"]

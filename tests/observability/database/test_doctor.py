@@ -28,7 +28,7 @@ from django_pgjobs.store.maintenance.database_state import (
 from django_pgjobs.store.monitoring.schema import find_drift
 from django_pgjobs.store.monitoring.server import read_connection_limits
 from tests import factories
-from tests.fix_database import database, wait_until_blocked
+from tests.fixtures.database import database, wait_until_blocked
 from tests.observability.findings import findings
 
 

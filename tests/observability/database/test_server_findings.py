@@ -11,7 +11,7 @@ import pytest
 from django_pgjobs.migrations._sql import read_migrations
 from django_pgjobs.observability.database import server_checks
 from django_pgjobs.store.maintenance.database_state import ServerState, inspect_server
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.producer.database_errors import fill
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import find_binaries, give_to_server, run_as_server

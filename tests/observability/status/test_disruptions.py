@@ -25,7 +25,7 @@ from django_pgjobs.store.monitoring.server import read_server_mode
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.clock import make_older
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.own_server import migrated_server
 
 SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)

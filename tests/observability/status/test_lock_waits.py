@@ -11,7 +11,7 @@ from django.urls import reverse
 from django_pgjobs.observability.diagnosis import diagnose, diagnose_row
 from django_pgjobs.store.monitoring import jobs, stuck
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.observability.backlogs import problems_of, running_for, site
 
 __all__ = ["site"]

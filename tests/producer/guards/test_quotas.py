@@ -16,7 +16,7 @@ from django_pgjobs.models import ActiveJob, Quota
 from django_pgjobs.store.quotas import count_pending_jobs
 from tests import factories
 from tests.app.jobs import noop
-from tests.fix_database import TIMEOUT
+from tests.fixtures.database import TIMEOUT
 from tests.store.rows import insert
 
 pytestmark = pytest.mark.quick

@@ -17,7 +17,7 @@ from django_pgjobs.producer.handles.output import Position, find_output, parse_p
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.factories import cancelled_job, dead_job, pending_job
-from tests.fix_database import TIMEOUT
+from tests.fixtures.database import TIMEOUT
 from tests.store.rows import OTHER
 
 

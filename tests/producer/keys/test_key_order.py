@@ -19,8 +19,8 @@ from django_pgjobs.store.enqueue import key_gate
 from django_pgjobs.store.keys import keep_latest
 from tests.app.jobs import noop
 from tests.factories import server_now
-from tests.fix_database import TIMEOUT, wait_until_blocked
-from tests.fix_workers import wait_until
+from tests.fixtures.database import TIMEOUT, wait_until_blocked
+from tests.fixtures.workers import wait_until
 from tests.producer.races import start, wait_for_a_waiter
 from tests.store import calls
 

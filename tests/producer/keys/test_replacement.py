@@ -17,7 +17,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, enqueued, make_job, run_jobs
 from tests.app.jobs import noop
 from tests.factories import pending_job, running_job
-from tests.fix_database import TIMEOUT
+from tests.fixtures.database import TIMEOUT
 from tests.store.calls import claim_jobs
 from tests.store.rows import FUTURE, PAST, select
 

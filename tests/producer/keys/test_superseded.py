@@ -14,7 +14,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.producer.keys import replacement
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, enqueued, run_jobs
-from tests.fix_database import TIMEOUT
+from tests.fixtures.database import TIMEOUT
 from tests.producer.payments import DAY, die_after_commit, done, drain, note, pay
 from tests.producer.races import after_look, start, wait_for_a_waiter
 from tests.store import calls

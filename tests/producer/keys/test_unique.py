@@ -21,7 +21,7 @@ from django_pgjobs.store.children import request_cancellation
 from django_pgjobs.testing import advance, make_job, run_jobs
 from tests.app.jobs import noop
 from tests.factories import pending_job
-from tests.fix_database import TIMEOUT, wait_until_blocked
+from tests.fixtures.database import TIMEOUT, wait_until_blocked
 from tests.store.calls import claim_jobs, complete
 from tests.store.rows import OTHER, add_key
 

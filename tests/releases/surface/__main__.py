@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from psycopg.conninfo import make_conninfo
 
-from tests.fix_database import database
+from tests.fixtures.database import database
 from tests.releases.catalog import RELEASES, extract
 from tools.postgres import PostgresServer
 

@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs.store.connections.lending import borrow_instead_of, lending
 from django_pgjobs.store.connections.sessions import Session
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 
 pytestmark = pytest.mark.usefixtures("tables")
 

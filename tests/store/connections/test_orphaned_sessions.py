@@ -11,8 +11,8 @@ from django_pgjobs.store.handlers import (
     end_orphaned_session,
     is_session_working,
 )
-from tests.fix_database import TIMEOUT, wait_until_blocked
-from tests.fix_workers import wait_until
+from tests.fixtures.database import TIMEOUT, wait_until_blocked
+from tests.fixtures.workers import wait_until
 from tests.store.rows import HOUR
 
 JUST_NOW = timedelta(0)

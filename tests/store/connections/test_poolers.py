@@ -18,8 +18,8 @@ from django_pgjobs.store.maintenance.upkeep import read_clock
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.worker.listener import Listener
 from tests import factories
-from tests.fix_pgbouncer import Balancer, session_state
-from tests.fix_workers import wait_until
+from tests.fixtures.pgbouncer import Balancer, session_state
+from tests.fixtures.workers import wait_until
 from tests.observability.findings import output_of
 
 pytestmark = pytest.mark.slow

@@ -14,7 +14,7 @@ from django_pgjobs.store.connections.sessions import Session, SessionOptions, co
 from django_pgjobs.store.connections.stateless import execute_together
 from django_pgjobs.store.gates.admission import Entry, admit_by_limits
 from tests import factories
-from tests.fix_pgbouncer import session_state
+from tests.fixtures.pgbouncer import session_state
 from tests.store.calls import claim_jobs, complete
 
 SHOWN = {

@@ -16,7 +16,7 @@ from django_pgjobs.store.maintenance import upkeep
 from django_pgjobs.store.maintenance.upkeep import grant_grace
 from tests import factories
 from tests.factories import WORKER, running_job
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.invariants import check_invariants
 from tests.store import calls, rows
 from tests.store.access import database_access

@@ -26,7 +26,7 @@ from django_pgjobs.worker.options import connections_needed
 from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.worker import Worker
 from tests.factories import pending_job, pending_jobs, server_now
-from tests.fix_database import url_of
+from tests.fixtures.database import url_of
 from tests.worker.job_mix import mixed_registry, new_worker, noop
 from tests.worker.stepped import options_of, stepped_worker
 

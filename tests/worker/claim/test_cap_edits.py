@@ -11,7 +11,7 @@ import pytest
 
 from django_pgjobs.store.finish import Success, complete_jobs
 from django_pgjobs.store.maintenance.upkeep import reap_leases
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.store.calls import BACKOFF
 from tests.worker.claims import claimer, configure, fill
 

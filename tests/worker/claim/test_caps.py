@@ -15,11 +15,6 @@ from tests.worker.claims import claimer, configure, fill, finish
 pytestmark = pytest.mark.quick
 
 
-def running_of(connection, tenant: int) -> int:
-    query = "SELECT count(*) FROM jobs_active WHERE tenant_id = %s AND status = 'running'"
-    return connection.execute(query, [tenant]).fetchone()[0]
-
-
 def test_a_cap_holds_and_the_rest_waits(connection):
     configure(connection, 1, cap=3)
     fill(connection, 1, 10)

@@ -19,7 +19,7 @@ from django_pgjobs.store.connections.sessions import Session, SessionOptions
 from django_pgjobs.worker.claim import bypass
 from django_pgjobs.worker.run.atomic import run_atomically
 from tests.app.jobs import noop
-from tests.fix_database import url_of
+from tests.fixtures.database import url_of
 from tests.worker.options import worker_options
 from tests.worker.stepped import stepped_worker
 from tests.worker.turns import registry_of

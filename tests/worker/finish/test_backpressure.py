@@ -17,7 +17,7 @@ from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.finish import EndedJob, Ending, Recorded, Success
 from django_pgjobs.worker.finish.reports import ReportThread
 from django_pgjobs.worker.run.log_capture import LogCapture
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.worker.attempts import attempt_of
 from tests.worker.running import run_attempt
 

@@ -7,7 +7,7 @@ from threading import Event
 from django_pgjobs.definitions.attempts.output import START, Output, Section
 from django_pgjobs.worker.finish.output import OutputWriter
 from tests.factories import WORKER, running_job
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.store.rows import select
 
 

@@ -18,7 +18,7 @@ from django_pgjobs.worker.attempts import AttemptsInFlight
 from django_pgjobs.worker.capacity import Load
 from tests import factories
 from tests.factories import WORKER
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.finishing import claim, write
 from tests.worker.in_process import MOMENT, heard, wait_for_all, worker
 

@@ -29,7 +29,7 @@ from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Capacity
 from django_pgjobs.worker.claim.chores import ExhaustionWatch
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.observability.backlogs import health_of
 from tests.tiers import sample
 from tests.worker.finishing import split

@@ -21,7 +21,7 @@ from django_pgjobs.definitions.arguments.payloads import encode_unkept
 from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
 from django_pgjobs.definitions.attempts.timeouts import Overtime
 from django_pgjobs.states import Outcome
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.worker.event_loop import PATIENCE, claimed, make_loop
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 from tests.worker.running import success_of

@@ -15,7 +15,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.options import WorkerOptions
 from django_pgjobs.worker.worker import Worker
 from tests import factories
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 
 pytestmark = [
     pytest.mark.usefixtures("connection"),

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from django_pgjobs import get_job
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -26,7 +26,7 @@ from django_pgjobs.worker.pools.stuck_handlers import StuckHandlers
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import chunk_of, new_attempt
 from tests.worker.registries import coroutine
 from tests.worker.watches import ManualWatch, settled

@@ -14,7 +14,7 @@ from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.pool import PoolGroup
 from django_pgjobs.worker.pools.threads import ThreadPool
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 PATIENCE = 30
 

@@ -13,7 +13,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.worker.capacity import RunTime
 from django_pgjobs.worker.pools.processes import ProcessPool
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.process_pool import OPTIONS
 from tests.worker.watches import ManualWatch

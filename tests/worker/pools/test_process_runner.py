@@ -24,7 +24,7 @@ from django_pgjobs.states import SUSPECT_AFTER
 from django_pgjobs.store.finish import EndedJob
 from django_pgjobs.worker.pools.messages import TimeLimits
 from django_pgjobs.worker.pools.process_runner import ProcessRunner
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker import child_jobs
 from tests.worker.attempts import new_attempt
 from tests.worker.in_process import heard

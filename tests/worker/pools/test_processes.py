@@ -13,7 +13,7 @@ from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from tests.acceptance.jobs import gated_apart, grow, leave_alarm, outlive_alarm
-from tests.fix_workers import run_without_threads, wait_until
+from tests.fixtures.workers import run_without_threads, wait_until
 from tests.ledger import read_ledger
 from tests.worker.process_pool import attempt_of, make_pool
 

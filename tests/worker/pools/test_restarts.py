@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.in_process import worker
 
 __all__ = ["worker"]

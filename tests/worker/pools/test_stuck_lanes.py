@@ -18,7 +18,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.pools import lanes
 from django_pgjobs.worker.run.outcomes import end_attempt
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.worker.event_loop import PATIENCE, Loop
 
 

@@ -23,7 +23,7 @@ from django_pgjobs.store.sql.plans import function_name
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.invariants import check_invariants
 from tests.store import rows
 from tests.worker.claims import claimer

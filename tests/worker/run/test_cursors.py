@@ -19,7 +19,7 @@ from django_pgjobs.store.cursors import save_cursor, take_cursor
 from django_pgjobs.store.maintenance.partitions import create_partition
 from tests import factories
 from tests.app.jobs import noop
-from tests.fix_database import wait_until_blocked
+from tests.fixtures.database import wait_until_blocked
 from tests.worker.resuming import begin, lose
 from tests.worker.turns import worker
 

@@ -15,7 +15,7 @@ import pytest
 from django_pgjobs import keep_partial_work, operations
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import CompletedJob
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.in_process import worker
 
 __all__ = ["worker"]

@@ -24,7 +24,7 @@ from django_pgjobs.worker.run.outcomes.end_attempt import end
 from django_pgjobs.worker.run.outcomes.reporting import cancel_lost
 from django_pgjobs.worker.run.stopping.origins import is_fenced
 from tests import factories
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.store import calls
 from tests.worker.attempts import chunk_of, new_attempt, plain, raises, with_context
 from tests.worker.running import run_attempt

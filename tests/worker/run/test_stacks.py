@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from django_pgjobs.worker.run.stacks import stack_of_dump
-from tests.fix_workers import ROOT
+from tests.fixtures.workers import ROOT
 
 # Each allocation starts a collection, which lets the other thread run, as a finalizer can.
 PROGRAM = """

@@ -21,8 +21,8 @@ from django_pgjobs.worker.run.connections import reuse as connection_reuse
 from django_pgjobs.worker.run.connections.reuse import outlasts_reset, start_reusing, stop_reusing
 from django_pgjobs.worker.run.stopping.deadlines import DeadlineWatch
 from tests.chaos.proxy import Proxy
-from tests.fix_pgbouncer import session_state
-from tests.fix_workers import wait_until
+from tests.fixtures.pgbouncer import session_state
+from tests.fixtures.workers import wait_until
 from tests.worker.slots import (
     become_read_only,
     configure,

@@ -15,7 +15,7 @@ from django_pgjobs.exceptions import LeaseLost
 from django_pgjobs.worker.run.connections import cleanup as connection_cleanup
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from django_pgjobs.worker.run.connections.reuse import leaves_state
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from django_pgjobs.models.steps import JobStep
 from django_pgjobs.worker.run.connections.cleanup import QueryMonitor
 from tests import factories
 from tests.app.jobs import noop
-from tests.fix_workers import wait_until
+from tests.fixtures.workers import wait_until
 from tests.worker.isolation import Running, effects
 from tests.worker.slots import query
 

@@ -18,7 +18,7 @@ from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_url
 from django_pgjobs.worker.run.outcomes.system_exit import is_success
 from tests.app.jobs import noop
-from tests.fix_workers import PATIENCE
+from tests.fixtures.workers import PATIENCE
 from tests.worker.attempts import new_attempt
 from tests.worker.event_loop import make_loop
 

@@ -14,7 +14,7 @@ from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.run.stopping import interrupts
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.watchdog import frames_of_thread
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.interruptions.generated import Handler, play
 
 

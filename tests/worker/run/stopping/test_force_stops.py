@@ -16,7 +16,7 @@ from django_pgjobs.worker.pools.threads import ThreadPool
 from django_pgjobs.worker.run.stopping.halts import Halted
 from django_pgjobs.worker.run.stopping.programs import track_programs
 from tests.app.jobs import noop
-from tests.fix_workers import state_of, wait_until
+from tests.fixtures.workers import state_of, wait_until
 from tests.store import calls
 
 

@@ -12,7 +12,7 @@ from asgiref.sync import sync_to_async
 from django_pgjobs import keep_partial_work, operations
 from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.models import CompletedJob, JobAttempt
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.in_process import worker
 
 __all__ = ["worker"]

@@ -35,7 +35,7 @@ from django_pgjobs.worker.run.stopping.leftovers import aend_leftovers, end_left
 from django_pgjobs.worker.run.stopping.origins import create_task, fence, is_fenced
 from django_pgjobs.worker.run.stopping.programs import kill_awaited_programs, track_programs
 from django_pgjobs.worker.run.stopping.sharing import share_nothing
-from tests.fix_workers import PATIENCE, ROOT, wait_until
+from tests.fixtures.workers import PATIENCE, ROOT, wait_until
 from tests.worker.attempts import new_attempt
 from tests.worker.slots import configure, query
 

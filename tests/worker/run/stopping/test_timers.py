@@ -12,7 +12,7 @@ import pytest
 
 from django_pgjobs.definitions.attempts.timeouts import Overtime
 from django_pgjobs.worker.run.stopping.deadlines import Alarm, SlotTimer
-from tests.fix_workers import PATIENCE, wait_until
+from tests.fixtures.workers import PATIENCE, wait_until
 from tests.worker.attempts import attempt_of
 from tests.worker.watches import ManualWatch, watch
 
