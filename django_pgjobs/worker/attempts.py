@@ -29,7 +29,7 @@ from .capacity import Load
 
 
 class Phase(IntEnum):
-    """How far an attempt has got. It only moves forward. See run/execution.py."""
+    """The phases of an attempt, which only moves forward through them. See run/execution.py."""
 
     CLAIMED = auto()
     RUNNING = auto()
@@ -39,22 +39,25 @@ class Phase(IntEnum):
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One execution of a claimed job. Why it should stop, if at all, is kept in its context.
+    """One execution of a claimed job. Its context holds the reason to stop it, if there is one.
 
     Attributes:
         pool: The name of the pool that runs it.
-        record: Passes its outcome on to be recorded.
+        record: Passes the outcome to the code that records it, which in a worker is the finisher.
         chunk: The attempts that share one handler call, including this one, or empty if it runs
             alone. The first one represents all of them in the pool.
-        started_at: When it got its slot, and then when its handler was called. Without it, no
-            signal is sent and nothing is reported.
+        started_at: When its handler was called or, until then, when it got its slot. If it never
+            got a slot, this is None, and the attempt sends no signal and isn't reported.
         seconds: The handler's run time, once the outcome is decided.
-        report: Reports the attempt, given what was recorded.
-        scope: The variables of its Sentry scope, which scrubs encrypted arguments.
-        end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
-        is_withdrawn: It must not start, as under an exhausted limit, so its pool requeues it.
-        is_express: It goes ahead of its pool's prefetched jobs.
-        start_by: When the first job of its call expires, if the call had to wait for a slot.
+        report: Reports the recorded outcome to the log and to Sentry.
+        scope: The context variables of its Sentry scope, which scrubs encrypted arguments.
+        end_leftovers: Stops what the handler has left running. It is set once the handler has
+            returned, and called if the lease then turns out to be lost.
+        is_withdrawn: Whether its pool must requeue it instead of starting it, for example because
+            its limit is exhausted.
+        is_express: Whether it goes ahead of its pool's prefetched jobs.
+        start_by: When the job expires, or the earliest job of its chunk. It is set only if the
+            attempt may have to wait for a slot.
         lock: Guards the phase, the outcome and the unsent signals.
     """
 
@@ -95,7 +98,7 @@ class Attempt:
         return taken
 
     def submit(self) -> bool:
-        """Pass the decided outcome on. Return False if another thread already has."""
+        """Pass the outcome to ``record``. Return False if another thread already has."""
         is_first = self.advance(Phase.SUBMITTED)
         if is_first and self.record and self.outcome:
             self.record(self, self.outcome)
@@ -103,7 +106,10 @@ class Attempt:
 
     @property
     def may_start(self) -> bool:
-        """If not, its pool requeues it. The database decides what becomes of an expired job."""
+        """Whether the pool may call the handler. If not, the pool requeues the job.
+
+        That includes a job that has expired while waiting: the database decides its status.
+        """
         is_late = self.start_by is not None and monotonic() >= self.start_by
         return not (is_late or self.is_withdrawn or self.context.is_stopping)
 
@@ -134,7 +140,7 @@ class Attempt:
 
     @property
     def lifecycle(self) -> Lifecycle:
-        """What the kind of job adds to its attempts."""
+        """The hooks that this kind of job, such as a Celery task, adds to its attempts."""
         return (self.definition or JobDefinition).lifecycle
 
     @property
@@ -291,7 +297,11 @@ class AttemptsInFlight:
             self._is_woken |= any(isinstance(attempt.outcome, Ending) for attempt in gone)
 
     def give_up(self, attempt: Attempt) -> None:
-        """Leave an attempt to the reaper. It may have run, so it must not pass for an orphan."""
+        """Remove an attempt whose outcome can't be recorded, and leave its job to the reaper.
+
+        Its token is kept. The handler may have run, so the claimer must not mistake the job for an
+        orphan of a lost claim and requeue it.
+        """
         with self._changed:
             self._given_up.add(attempt.job.fence_token)
         self.remove([attempt])
@@ -320,8 +330,8 @@ class AttemptsInFlight:
     def set_aside(self, attempts: Iterable[Attempt]) -> None:
         """Free the slots of attempts whose outcome cannot be recorded yet.
 
-        They stay in flight until it is. While a job's row is locked its lease cannot be renewed,
-        but the reaper cannot expire it either. Attempts that were never added are ignored.
+        They stay in flight until it is recorded. While a job's row is locked, its lease cannot be
+        renewed, but the reaper cannot expire it either. Unknown attempts are ignored.
         """
         with self._changed:
             attempts = [
@@ -367,7 +377,7 @@ class AttemptsInFlight:
             return condition()
 
     def times_out(self, condition: Callable[[], bool], *, timeout: float) -> bool:
-        """Wait like ``wait_for``, but keep a wake-up. Return whether nothing has happened."""
+        """Wait like ``wait_for``, but don't consume a wake-up. Return whether it timed out."""
         with self._changed:
             return not self._changed.wait_for(lambda: self._is_woken or condition(), timeout)
 

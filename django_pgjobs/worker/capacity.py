@@ -32,10 +32,10 @@ _NEWEST: Final = 0.05
 #: Prefetching never raises the number of jobs in flight above this.
 MAX_IN_FLIGHT: Final = 2_000
 
-#: The bytes of arguments that a pool prefetches, if the next jobs are like the last ones.
+#: The maximum bytes of arguments that a pool prefetches, estimated from its recent claims.
 _PREFETCH_BYTES: Final = 16 * 2**20
 
-#: The most job names whose run times a worker remembers.
+#: The maximum number of job names whose run times a worker remembers.
 _MAX_NAMES: Final = 10_000
 
 #: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
@@ -81,16 +81,16 @@ class NameTimes:
         self._turns: dict[str, float] = {}
 
     def seconds_of(self, name: str, unknown: float = MAX_PREFETCH_WAIT) -> float:
-        """Return the average run time. A job is slow until a run of its name shows otherwise."""
+        """Return a name's average run time. By default, a name that hasn't run counts as slow."""
         known = self._run_times.get(name)
         return unknown if known is None or known.seconds is None else known.seconds
 
     def turn_of(self, name: str) -> float:
-        """Return the time of a name's next turn: as long after its last run as that took."""
+        """Return the time of a name's next turn: the end of its last run, plus its run time."""
         return self._turns.get(name, 0.0)
 
     def note(self, runs: Iterable[tuple[str, float | None]]) -> None:
-        """Take the name and run time of each ended job. One that never started has no time."""
+        """Record the name and run time of each ended job. The time is None if it never started."""
         if len(self._turns) > _MAX_NAMES:
             self._run_times.clear()
             self._turns.clear()
@@ -107,8 +107,8 @@ class Load:
 
     Attributes:
         in_flight: Its jobs whose outcome is not recorded yet. ``names`` counts them by name.
-        work: The seconds of work in those jobs. See ``work_of``.
-        taken: The slots that they keep busy. See ``jobs_per_slot``.
+        work: The expected total run time of those jobs, in seconds. See ``work_of``.
+        taken: How many slots those jobs keep busy. See ``jobs_per_slot``.
         moved_at: When a job last started without waiting, or finished.
         payload_bytes: The expected size of the arguments of one handler call.
         claimed_at: When an ordinary claim last found a job for it, even one that couldn't start.
@@ -133,7 +133,7 @@ class Load:
         self.claimed_at = monotonic()
 
     def note_payloads(self, average: int) -> None:
-        """Note the payload size of a claim. One claim of small jobs doesn't undo a large one."""
+        """Note a claim's average payload size. The estimate rises at once, but falls slowly."""
         self.payload_bytes = max(1, average, self.payload_bytes * 3 // 4)
 
     def add(self, names: Collection[str]) -> None:
@@ -174,7 +174,7 @@ class Load:
 
     @property
     def is_stalled(self) -> bool:
-        """True if the pool is full, and has not moved for as long as its prefetch should last."""
+        """True if the pool is full, and no job has started or ended for ``PREFETCH_SECONDS``."""
         return not self.free and monotonic() - self.moved_at > PREFETCH_SECONDS
 
     @property
@@ -195,7 +195,7 @@ class Load:
 
     @property
     def reserve(self) -> int:
-        """How many jobs can end unrecorded, without delaying a claim or leaving a slot empty."""
+        """How many outcomes the finisher may hold back without delaying a claim or a start."""
         wanted = self._target(self.run_time.seconds)
         refill_below = self._refill_below(wanted)
         is_claim_due = self.in_flight < refill_below
@@ -222,10 +222,14 @@ class Load:
 def find_slow_surplus(
     jobs: list[ClaimedJob], loads: Mapping[str, Load], staying: set[str]
 ) -> list[ClaimedJob]:
-    """Return the jobs from the first slow one that would wait too long. ``loads`` is by name.
+    """Return the jobs to requeue: the first slow one that would wait too long, and all after it.
 
-    A claim that was sized for fast jobs can take too many slow ones. Jobs with ``staying`` names
-    stay, with those ahead of them. So does the first, so that every claim makes progress.
+    A claim that was sized for fast jobs can take too many slow ones. The worker always keeps the
+    first job, so that every claim makes progress.
+
+    Args:
+        loads: The load of the pool that runs each job name.
+        staying: The names of jobs that the worker must keep, with all jobs ahead of them.
     """
     work = {name: load.work_of(name) for name, load in loads.items()}
     if all(seconds < PREFETCH_SECONDS for seconds in work.values()):
@@ -248,9 +252,9 @@ class Capacity:
     every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
     here. While the worker is drained or about to restart (``is_draining``), no queue has room.
 
-    An ``occasional`` pool counts only when it is full, or a nightly command would limit every
-    claim from its queue to the number of processes. The same goes for the ``room`` of the
-    ``idle_pools``, which the claimer sets.
+    An ``occasional`` pool limits a claim only when it is full. Otherwise a nightly command would
+    limit every claim from its queue to the number of processes. ``room`` treats the
+    ``idle_pools``, which the claimer sets, in the same way.
     """
 
     def __init__(
@@ -328,7 +332,10 @@ class Capacity:
         return self._open_among(queues, lambda load: load.free > 0)
 
     def slots(self, queue: str) -> dict[str, int]:
-        """Return a queue's ``all`` and ``free`` slots, and any ``shrunk_for`` of its pools."""
+        """Count a queue's slots, as ``all`` and ``free``.
+
+        The result also has ``shrunk_for`` if one of the queue's pools was reduced to fit memory.
+        """
         free = self.free(queue)
         loads = list(self._loads_of(queue))
         taken = sum(load.size - load.free for load in loads)

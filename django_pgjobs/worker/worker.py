@@ -52,7 +52,7 @@ _LAST_WRITE_TIMEOUT: Final = 10.0
 #: Seconds that running jobs get to finish before a worker with stuck threads begins to stop.
 _RESTART_WITHIN: Final = 600.0
 
-#: The most jobs that one line of the log names.
+#: The maximum number of jobs to list in one log line.
 _JOBS_NAMED: Final = 20
 
 #: Seconds between checks of an empty shard while --until-empty waits for the other shards.
@@ -172,7 +172,7 @@ class Worker:
         return self._stopping.is_set() or not self._stops.empty()
 
     def _is_told_to_stop(self) -> bool:
-        # Any other reason may be a job's fault, even if a signal follows.
+        # Only the first reason counts. Any other may be a job's fault, even if a signal follows.
         return self._exit_reason is ExitReason.ASKED
 
     def stop(self) -> None:
@@ -234,7 +234,8 @@ class Worker:
         detectors.append(self._pools.stall_detector(limit))
         trimmer = MemoryTrimmer()
         checks = 0
-        # After a hang this stays, so that the liveness probe fails even if the exit hangs too.
+        # The liveness probe watches this loop. If a thread hangs, the detector stays in the list,
+        # so that the probe fails even if the shutdown hangs too.
         vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
         while True:
             if self._restart_by and not (_until(self._restart_by) and self._unfinished()):
@@ -261,7 +262,10 @@ class Worker:
                     return ExitReason.STUCK
 
     def _plan_restart(self) -> None:
-        """Stop claiming. The running jobs aren't told, so that they finish their work."""
+        """Stop claiming because too many threads are stuck, and set a deadline for the exit.
+
+        The running jobs aren't asked to stop yet, so that they can finish their work.
+        """
         with self._turns.changed:
             if self._restart_by or self.is_stopping:
                 return
@@ -358,13 +362,13 @@ class Worker:
             feed.finisher.stop(timeout=_until(deadline))
             # The heartbeat stops last, so that no lease expires before its outcome is recorded.
             feed.heartbeat.stop()
-        # Last, because a blocked log must not keep the jobs from being requeued.
+        # Log this last, because a blocked log must not keep the jobs from being requeued.
         if left:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
             log_aside(logging.INFO, message, len(left), _named(left))
 
     def _wait_for_database(self) -> None:
-        """Put off the exit while it would lose the outcomes of jobs that have run."""
+        """Delay the exit until the database is back, to record the outcomes of finished jobs."""
         deadline = monotonic() + LONGEST_OUTAGE
         in_flight = self._feeds[0].in_flight
         if unrecorded := [attempt for attempt in in_flight.all() if not attempt.is_requeued]:
@@ -374,7 +378,7 @@ class Worker:
             with suppress(Empty):
                 if self._stops.get(timeout=CHECK_EVERY) is ExitReason.ASKED:
                     return
-            # Only the exit stops a thread, whose job another worker may be running by now.
+            # Another worker may have a running handler's job by now, and only exiting stops it.
             if self._pools.is_busy:
                 return
 

@@ -65,7 +65,10 @@ class ThreadPool:
         return len(self._abandoned)
 
     def list_competing(self) -> dict[int, Attempt]:
-        """Return the running attempts by thread, if any other job has run beside them."""
+        """Return the running attempts by thread id, if they may have competed for the GIL.
+
+        The result is empty if only one is running, and no other job has started since it did.
+        """
         running = self._running.copy()
         if len(running) > 1 or self._last_started not in running:
             return running
@@ -86,7 +89,7 @@ class ThreadPool:
     def begin_drain(self) -> list[Attempt]:
         """Remove and return the attempts that haven't started.
 
-        If a thread takes one at the same moment, ``work`` requeues it.
+        If a thread takes an attempt at the same moment, ``work`` requeues that attempt.
         """
         return take_all(self._waiting)
 
@@ -122,7 +125,7 @@ class ThreadPool:
         ident = self._thread_of(attempt)
         if ident is None or cancel_noted_task(attempt.handler_context):
             return
-        # A handler must not take a shutdown for a failure, and report it as one.
+        # Raise SystemExit in a shutdown. The handler might report JobTimeout as a failure.
         kind = SystemExit if attempt.context.is_stopping and not attempt.is_lost else JobTimeout
 
         def is_wanted() -> bool:
@@ -165,7 +168,7 @@ class ThreadPool:
                 return
             try:
                 attempt = self._waiting.popleft()
-            except IndexError:  # it has been removed
+            except IndexError:  # begin_drain() or remove_stalled() has taken the attempt
                 continue
             self._last_started = ident
             self._running[ident] = attempt

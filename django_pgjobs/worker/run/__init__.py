@@ -1,1 +1,1 @@
-"""One attempt inside its slot, from the call of the handler to its outcome: see ``execution``."""
+"""Run one attempt: call its handler, and decide its outcome. Start reading at execution.py."""

@@ -55,7 +55,8 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
             it may be redriven.
     """
     connection = connections[attempt.context.database]
-    # A statement that ended the last attempt just as it committed has not seen its receipt.
+    # The previous attempt may have committed a receipt just as another statement requeued the job.
+    # That statement couldn't see the receipt, so look for it before calling the handler again.
     if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
         return committed
     own, outcome = HandlerTransaction(attempt.context), None
@@ -124,7 +125,10 @@ def _complete(recorder: Recorder, success: Success, worker_id: WorkerId) -> list
 
 
 def _check(success: Success, found: list[bool]) -> None:
-    """Raise unless the job may commit. ``found`` is a result like that of ``hold_job``."""
+    """Raise unless the job may commit.
+
+    ``found`` is empty if the lease is lost. Otherwise, its item says whether the job is cancelled.
+    """
     if not found:
         raise LeaseLost(
             f"Job {success.id} lost its lease before its transaction could commit. The handler's "

@@ -1,15 +1,16 @@
-"""An attempt from start to end: in a thread (``Execution``) or a task (``AsyncExecution``).
+"""Run one attempt of a job, in a thread (``Execution``) or an asyncio task (``AsyncExecution``).
 
-::
+A pool calls ``run``, which takes the attempt through these phases::
 
     CLAIMED     decode the arguments, record a once-only start, send job_started
     RUNNING     call the handler through the middleware               handler_call.py
     DECIDED     set the outcome, send job_finished and job_failed     end_attempt.py
-    SUBMITTED   the finisher records it, and the database decides     finish/finisher.py
-                the job's status, which is then reported              reporting.py
+    SUBMITTED   the finisher writes the outcome, and the database     finish/finisher.py
+                chooses the job's status, which the worker then logs  reporting.py
 
-A pool or a watchdog can end the attempt in any phase, with ``end_attempt.end``. A single job runs
-as a chunk of one. A job with ``atomic=True`` records its own success: see atomic.py.
+A *chunk* is the attempts that share one handler call. An ordinary job runs as a chunk of one.
+A pool or a watchdog can end an attempt in any phase, with ``end_attempt.end``. A job with
+``atomic=True`` records its success in the handler's own transaction: see atomic.py.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ from .validators import (
 Chunk = Sequence[Attempt]
 
 
-#: Seconds before each try. The heartbeat may have locked a row for a moment.
+#: Seconds to wait before each try to record a start. The heartbeat may briefly lock the job's row.
 _PAUSES: Final = (0.0, 0.01, 0.05, 0.2)
 
 
@@ -96,7 +97,7 @@ def _track_commit_hooks() -> None:
 
 @dataclass(kw_only=True)
 class _Driver:
-    """What both executions share.
+    """The fields and steps that ``Execution`` and ``AsyncExecution`` share.
 
     Attributes:
         run_time: Collects how long handlers take.
@@ -130,7 +131,7 @@ class _Driver:
         return definition
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
-        """Give the result or the error of the call to each attempt without an outcome."""
+        """Turn the handler's result or error into the outcome of each attempt that has none."""
         first = chunk[0]
         first.end_leftovers = end_leftovers
         if error is not None and has_timed_out(first.handler_context):
@@ -174,7 +175,7 @@ class Execution(_Driver):
         # Nothing that the handler sets, such as the language, may leak into the thread's next job.
         variables = copy_context()
         if len(variables):
-            # One of them may be the decimal context, which is changed in place.
+            # Copy the decimal context too, because a handler changes that object in place.
             variables.run(decimal.setcontext, variables.run(decimal.getcontext).copy())
         if timeout is None:
             variables.run(self._run, definition, chunk, None)
@@ -241,7 +242,7 @@ class Execution(_Driver):
         if first.is_cut_short:
             release_logging_locks()
             end_leftovers(first.handler_context)
-            # Let signal receivers run queries, which are refused while they count as the job's.
+            # The stopped job's queries are refused, so don't attribute those of receivers to it.
             set_running_job(None)
             clean_connections()
         self._decide(chunk, result, error)
@@ -256,11 +257,11 @@ class Execution(_Driver):
 
 @dataclass(kw_only=True)
 class AsyncExecution(_Driver):
-    """Runs attempts concurrently, as tasks of an event loop, whose pool manages connections.
+    """Runs attempts as concurrent asyncio tasks. The async pool cleans up their connections.
 
     Attributes:
-        validator_threads: Where validators run, so that they don't wait for the long calls of
-            handlers. Without it, they run in the ORM's thread, which has a test's transaction.
+        validator_threads: Threads for validators, so that they don't wait behind handlers' calls.
+            If None, they run in the ORM's thread, where they can see a test's transaction.
     """
 
     validator_threads: ThreadPoolExecutor | None = None
@@ -343,7 +344,10 @@ def _prepare_timeout(definition: JobDefinition, chunk: Chunk) -> float | None:
 
 
 def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
-    """Return the attempts whose arguments can be decoded. In a chunk, the others fail alone."""
+    """Decode the arguments, and return the attempts that are ready for the handler.
+
+    An ordinary job's error is raised. In a chunk, an error ends only the job that caused it.
+    """
     if definition.chunk is None:
         decode(definition, chunk[0])
         return chunk
@@ -410,7 +414,7 @@ def decode(definition: JobDefinition, attempt: Attempt) -> None:
 
 
 def _read_current(definition: JobDefinition, attempt: Attempt) -> dict[str, Any]:
-    """Return the job's arguments for this version of the code, with objects still as data."""
+    """Read the job's arguments and upcast them. Typed objects in them are not rebuilt yet."""
     job = attempt.job
     arguments = read_arguments(
         job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
@@ -444,7 +448,7 @@ def needing_start(attempts: Sequence[Attempt]) -> list[Attempt]:
 def record_starts(attempts: Sequence[Attempt]) -> None:
     """Record the start of attempts that share a handler call.
 
-    This uses the handler's connection, so a job doesn't start only to fail at its first query.
+    This uses the handler's connection. If that is broken, the job keeps its only attempt.
 
     Raises:
         JobInterrupted: The handler must not be called.
@@ -467,7 +471,7 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
 
 
 def begin(attempts: Sequence[Attempt]) -> None:
-    """Note that the handler is called next. Raises JobInterrupted if it is too late for that."""
+    """Mark attempts as running. Raise JobInterrupted if another thread has already ended one."""
     for attempt in attempts:
         attempt.started_at = perf_counter()
         if not attempt.advance(Phase.RUNNING):

@@ -1,6 +1,7 @@
 """Track the calls that handlers submit to executors, and cancel those that have not started.
 
-They would run beside the retry. An executor may serve other jobs, so it is left running.
+After an attempt is interrupted, its queued calls would otherwise run at the same time as the job's
+retry. The executor itself keeps running, because it may serve other jobs.
 """
 
 from __future__ import annotations
@@ -21,13 +22,13 @@ from .outcomes.reporting import errors_logged, log_aside
 from .stopping.origins import Origin, origins, started_by
 from .stopping.sharing import find_shared
 
-#: The ``id()`` of the ``ProcessPoolExecutor`` that has each of these calls.
+#: For each call that was submitted to a ``ProcessPoolExecutor``, that executor's ``id()``.
 _process_pools: Final = WeakKeyDictionary[Future[Any], int]()
 
 
 @once
 def track_calls() -> None:
-    """Note where each call that is submitted from now on comes from."""
+    """Patch the executors, so that they record which attempt submits each call."""
     for kind in (ThreadPoolExecutor, ProcessPoolExecutor):
         patch(kind, "submit", _tracked(kind.submit))
     patch(ThreadCall, "__call__", noting_awaits(ThreadCall.__call__))
@@ -57,8 +58,8 @@ def cancel_calls(job: JobContext) -> None:
     with errors_logged("Could not cancel the queued calls of an attempt"):
         queued = [one for one in started_by(job, Future) if not (one.running() or one.done())]
         shared = find_shared(job) if queued else {}
-        # An attempt's own processes are killed instead. On Python 3.11, their executor would
-        # then crash on a cancelled call, and never fail the others.
+        # Skip the calls of a process pool that isn't shared: the worker kills its processes. On
+        # Python 3.11, a cancelled call would then crash the executor before it fails the others.
         own = (one for one in queued if one not in _process_pools or _process_pools[one] in shared)
         if count := sum(one.cancel() for one in own if id(one) not in shared):
             message = "cancelled the queued calls of an interrupted job: id=%s name=%s calls=%s"

@@ -44,7 +44,8 @@ from .stopping.sharing import middleware_in_use
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: What a timeout doesn't replace: a handler's answers to it, and what the worker has to act on.
+#: If a handler raises one of these after its timeout, JobTimeout doesn't replace it. They are
+#: either the handler's deliberate response to the timeout, or errors that the worker must act on.
 _KEPT: Final = (JobTimeout, Snooze, Retry, Cancel, MemoryError, KeyboardInterrupt, GeneratorExit)
 
 
@@ -69,8 +70,8 @@ _forks: Final = _Forks()
 def call(definition: JobDefinition, context: JobContext) -> Any:
     """Call a handler in this thread and return its result, or raise its exception.
 
-    A coroutine function gets its own event loop, which also enforces its timeout. This thread
-    waits on a lock meanwhile, where JobTimeout could not be raised.
+    An async handler gets its own event loop, which also enforces its timeout. The timer thread
+    can't do that, because JobTimeout can't be raised in this thread while it waits for the loop.
     """
     if definition.is_async:
         return _call_in_own_loop(definition, context)
@@ -101,7 +102,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
 def _enforce_timeout(
     context: JobContext, error: BaseException | None = None, *, has_expired: bool = False
 ) -> None:
-    """Raise JobTimeout if the handler has ended too late. Middleware may still handle that."""
+    """Raise JobTimeout if the handler ended after its timeout. Middleware can still catch it."""
     if has_expired or has_timed_out(context):
         context._is_cut_short = True
         if not (context._keeps_partial_work or issubclass(type(error), _KEPT)):
@@ -112,16 +113,18 @@ def _enforce_timeout(
 
 
 def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
+    """Run an async handler in a new event loop, and block this thread until it has ended."""
     has_returned = threading.Event()
 
     def end_calls() -> None:
-        # asgiref waits for the sync_to_async calls that the handler was cancelled in.
+        # The handler may have been cancelled during a sync_to_async call. asgiref waits for that
+        # call to return, so stop the queries and programs that it may be waiting for.
         rounds = 0
         while not has_returned.wait(0.05):
             cancel_queries(context)
             kill_awaited_programs(context)
             rounds += 1
-            # At doubling intervals, because it is expensive and the call may never return.
+            # Only in rounds 1, 2, 4 and so on: this is expensive, and the call may never return.
             if rounds.bit_count() == 1:
                 kill_programs(context)
 
@@ -144,6 +147,7 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
 
 
 async def _await(awaitable: Awaitable[Any], lifecycle: Lifecycle, context: JobContext) -> Any:
+    """Await a handler's coroutine, and then tell the job's lifecycle how it ended."""
     try:
         result = await await_haltable(context, awaitable)
         _raise_returned(result, lifecycle, context)
@@ -161,7 +165,10 @@ async def _await_noted(result: Awaitable[Any], lifecycle: Lifecycle, context: Jo
 
 
 def _raise_returned(result: Any, lifecycle: Lifecycle, context: JobContext) -> None:
-    """Raise a returned Retry, Snooze or Cancel, as if in the handler's last except block."""
+    """If the handler returned a Retry, Snooze or Cancel, raise it.
+
+    It is chained to the error that the handler was responding to, if the lifecycle knows of one.
+    """
     if result is not None and (outcome := returned_outcome(result)) is not None:
         outcome.__context__ = lifecycle.handled_error(context) or outcome.__context__
         raise outcome
@@ -183,6 +190,7 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
 
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
+    """Like ``acall``, but register the task, so that the worker can inspect or cancel it."""
     with task_noted(context):
         return await acall(definition, context)
 
@@ -212,7 +220,7 @@ async def _acall_in_time(
 
 
 class _LoopTimer:
-    """Expires an asyncio timeout at a time on the loop's clock, plus the overtime by then."""
+    """Expires an asyncio timeout at the loop's time ``at``, or later if progress extends it."""
 
     def __init__(self, limit: asyncio.Timeout, at: float, overtime: Overtime) -> None:
         self._limit, self._at, self._overtime = limit, at, overtime
@@ -280,7 +288,10 @@ def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
 
 
 def _checked(result: Any, registry: Registry, context: JobContext) -> Any:
-    """Return what the middleware has returned, unless that is no success after all."""
+    """Return the middleware chain's result, or raise if the attempt must not succeed.
+
+    Middleware may have returned a Retry, Snooze or Cancel, or swallowed a workflow's suspension.
+    """
     raise_if_outcome(result)
     registry.get(context.name).lifecycle.check_success(context)
     return result
@@ -306,7 +317,7 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
 
 
 def _is_async(factory: Factory, is_next_async: bool) -> bool:
-    """Choose a middleware's mode: that of the next one in the chain, if it supports it."""
+    """Return whether to run a middleware as async. If it can, it matches the next in the chain."""
     return is_next_async if can_run(factory, is_async=is_next_async) else not is_next_async
 
 

@@ -45,9 +45,9 @@ class LogCapture(logging.Handler):
         """Buffer a record if a job logged it."""
         last = logging.lastResort
         if last and record.levelno >= last.level and self._is_only_handler_of(record.name):
-            # As logging would if this handler weren't installed.
+            # Without this handler, logging would have printed the record to stderr.
             last.handle(record)
-        # An attempt is reported after its log has been stored.
+        # Skip the line that reports an attempt's outcome: the attempt's log is already stored.
         if is_report(record) or (context := running_job()) is None:
             return
         log = captured_log(context)

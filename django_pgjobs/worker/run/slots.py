@@ -22,14 +22,18 @@ from .outcomes.reporting import errors_logged, log_aside
 from .stopping.origins import Origin, origins
 from .stopping.programs import kill_programs
 
-#: The thread of each connection that is taken from one of Django's connection pools.
+#: The thread that has taken each connection from one of Django's connection pools.
 _borrowers: Final[dict[Any, threading.Thread]] = {}
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_borrowers.clear)
 
 
 def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
-    """Check the thread in which a job's code has just run. Never raises."""
+    """Clean up after a job's code has run in this thread. Never raises.
+
+    This returns the pooled connections of finished threads, and suspends an event loop that the
+    job has left running.
+    """
     if _borrowers and (count := return_connections()):
         message = (
             "returned the connections of finished threads after a job: id=%s name=%s count=%s"
@@ -39,9 +43,10 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
     if (loop := _get_running_loop()) is None or has_green_threads():
         return
     with errors_logged("Could not suspend the event loop that a job has left running"):
-        # Playwright's sync API leaves one until stop(), and Django refuses queries under it.
+        # Playwright's sync API leaves a loop running until stop(), so Django would refuse queries.
         _set_running_loop(None)
-        # The loop has hidden this thread's connections, and Django may have opened others.
+        # While the loop ran, Django couldn't see this thread's connections, and may have opened
+        # others in their place.
         close_connections()
         return_connections(also_of=threading.current_thread())
         if loop.get_task_factory() is None:
@@ -53,11 +58,14 @@ def repair_slot(attempt: Attempt, *, has_ended: bool = True) -> None:
 
 
 def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None:
-    """Kill a loop's programs unless they are shared, or each retry would leave another browser."""
-    # Without the fencing token, which would include the attempt's other programs.
+    """Kill the programs that an event loop has started, unless other jobs share them.
+
+    Otherwise each retry of a Playwright job would leave another browser running.
+    """
+    # This context lacks the attempt's fencing token, so the attempt's other programs are spared.
     owner = JobContext(id=attempt.job.id, name=attempt.job.job_name)
-    # They have no origin yet, because a greenlet doesn't inherit the context variables.
-    # gc.get_objects() would also hold tuples that other threads are building, which then fails.
+    # The programs have no origin yet, because a greenlet doesn't inherit the context variables.
+    # Avoid gc.get_objects(): its references break the tuples that other threads are building.
     for one in gc.get_referrers(*BaseSubprocessTransport.__subclasses__()):
         if issubclass(type(one), asyncio.SubprocessTransport) and vars(one).get("_loop") is loop:
             origins[one.get_extra_info("subprocess")] = Origin(owner.id, owner._fence_token)
@@ -65,7 +73,7 @@ def _kill_programs_of(loop: asyncio.AbstractEventLoop, attempt: Attempt) -> None
 
 
 def _resume_loop(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
-    """A task factory for a suspended loop, which a cached browser needs again for each call."""
+    """Create a task, and resume its suspended loop. A later job may be using a cached browser."""
     if loop.is_running():
         _set_running_loop(loop)
     return asyncio.Task(coro, loop=loop, **options)
@@ -75,7 +83,7 @@ def return_connections(also_of: threading.Thread | None = None) -> int:
     """Return the connections of finished threads to their pool, which Django never does."""
     if not _borrowers:
         return 0
-    # In this order, so that a thread that starts meanwhile doesn't look finished.
+    # Copy the borrowers first, so that a thread that starts meanwhile doesn't look finished.
     borrowers, alive, count = _borrowers.copy(), set(threading.enumerate()) - {also_of}, 0
     for connection, thread in borrowers.items():
         is_ours = thread not in alive and _borrowers.pop(connection, None) is not None

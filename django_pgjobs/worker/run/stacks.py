@@ -17,7 +17,8 @@ from ...definitions.attempts.errors import MAX_TRACEBACK, storable
 from ..attempts import Attempt
 from ..watchdog import format_frames, frames_of_thread, reading_frames, stack_of_thread
 
-#: The attributes for the frame and the awaited object of coroutines, generators, async generators.
+#: The attributes that hold the frame and the awaited object of a coroutine, a generator and an
+#: async generator.
 _KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
 
 #: A frame as faulthandler writes it.
@@ -29,7 +30,10 @@ _tasks: Final[dict[int, tuple[asyncio.Task[Any], int]]] = {}
 
 @contextmanager
 def task_noted(context: JobContext) -> Iterator[None]:
-    """Note that the current task runs a job's handler. Its pool sees only a waiting adapter."""
+    """Register the current task as the one that runs a job's handler.
+
+    The pool can't find that task itself: it sees only the asgiref adapter that is waiting for it.
+    """
     if task := asyncio.current_task():
         _tasks[id(context)] = task, threading.get_ident()
     try:
@@ -85,11 +89,11 @@ def stack_of_dump(dump: str) -> str:
 
 
 def is_inside(thread_id: int, *codes: CodeType) -> bool:
-    """Return whether a thread is inside a call of a function with one of these codes."""
+    """Return whether a thread's stack has a frame of one of these code objects."""
     return any(frame.f_code in codes for frame in frames_of_thread(thread_id))
 
 
-# Snapshots: what a running handler is doing, for an operator who has asked.
+# Snapshots show an operator what a running handler is doing.
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +106,7 @@ class Snapshot:
 
 def take_snapshot(attempt: Attempt, stack: str) -> Snapshot:
     """Return the snapshot of a handler in this process, given the stack of its thread or task."""
-    # A chunk's handler runs as the first of its jobs that could be decoded.
+    # A chunk's handler runs in the context of the first job whose arguments could be decoded.
     contexts = [one.context for one in attempt.chunk_members]
     stack = next(filter(None, map(stack_of_noted_task, contexts)), stack)
     log = next(filter(None, map(captured_log, contexts)), None)

@@ -43,7 +43,7 @@ def may_validate_result(attempt: Attempt, result: object) -> bool:
 
 
 async def call_in_thread(call: Callable[[], T], threads: ThreadPoolExecutor | None) -> T:
-    """Await a call in one of ``threads``, or without them, in the thread of Django's ORM."""
+    """Await a call in one of ``threads``. If that is None, use the thread of Django's ORM."""
     return await sync_to_async(call, thread_sensitive=threads is None, executor=threads)()
 
 

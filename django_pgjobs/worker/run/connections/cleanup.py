@@ -7,7 +7,8 @@ job's id, which shows up in ``pg_stat_activity`` and the server log.
 
 With ``CONN_MAX_AGE = 0`` every connection is closed, but reuse.py may keep its session.
 
-When an attempt ends early, the monitor also knows which connections to cut off.
+The monitor also records which attempt uses each connection, so that ``cut_off`` can end the
+queries and transactions of an attempt that is interrupted.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
@@ -63,9 +64,10 @@ _CANCEL_WITHIN: Final = 5.0
 
 
 class _Thread(threading.local):
-    """Remembers that a thread has never connected: checking costs as much as a small job."""
+    """A thread's state, kept because inspecting its connections costs as much as a small job."""
 
-    # None until the first check: the thread may have connected before this module was imported.
+    #: Whether the thread has never connected. None until the first check, because it may have
+    #: connected before this module was imported.
     is_untouched: bool | None = None
     #: The connections that stayed open after the last job. None before the first job.
     kept: Sequence[BaseDatabaseWrapper] | None = None
@@ -209,7 +211,7 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
 
 
 def cut_off(job: JobContext) -> None:
-    """Refuse the further queries of an attempt, cancel its own, and roll back what is open.
+    """Refuse an attempt's further queries, cancel its running ones, and roll back its transaction.
 
     Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
     go on with the query of a killed process.
@@ -235,7 +237,7 @@ def _used_by(job: JobContext) -> list[Any]:
 
 
 def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
-    # First, so that the cancellation can't reach the session's next job.
+    # Forbid reuse first, so that the cancellation can't hit the next job to use this session.
     forbid_reuse(wrapper)
     is_busy = (
         wrapper.pgjobs_is_querying or connection.info.transaction_status != TransactionStatus.IDLE
@@ -310,7 +312,8 @@ class QueryMonitor:
         job, connection = running_job(), context["connection"]
         if job is None or _is_borrowed(connection):
             return execute(sql, params, many, context)
-        # A refused query must not become the origin: cut_off() would miss another job's session.
+        # Refuse the query before it overwrites pgjobs_origin. Another job may be using this
+        # connection, and cut_off() would no longer find it for that job.
         check_not_fenced(job)
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
@@ -326,14 +329,14 @@ class QueryMonitor:
         try:
             connection.pgjobs_is_querying = True
             connection.pgjobs_origin = Origin(job.id, job._fence_token)
-            # Again, so that cut_off() either sees this query or prevents it.
+            # Check again, so that a concurrent cut_off() either sees this query or prevents it.
             check_not_fenced(job)
             return execute(sql, params, many, context)
         except Error as error:
             _note_error(connection, error)
             raise
         except BaseException:
-            # After a timeout, the server would go on, and the connection can't be used again.
+            # A timeout leaves the query running on the server, and the connection unusable.
             if _cancel_query(connection.connection):
                 connection.close()
             raise

@@ -1,9 +1,9 @@
 """Replace the dead connections of threads that outlive a job, but aren't the worker's own.
 
-Those are a module's executor, and the thread in which asgiref runs queries for ``asyncio.run()``.
-No other thread can know whether such a connection is in use. So its own thread checks it, in the
-place of Django's health check: before a cursor or a transaction, if a job has started since the
-last check.
+Examples are the threads of a module-level executor, and the thread in which asgiref runs queries
+for ``asyncio.run()``. Only the thread that owns such a connection knows whether it is in use. So
+that thread checks the connection where Django runs its health check, before it opens a cursor or a
+transaction. It does so only if a job has started since the last check.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class ConnectionCheck:
 
     @classmethod
     def install(cls, wrapper: Any, is_slot: Callable[[], bool]) -> None:
-        """Check a connection that the calling thread has just opened from now on."""
+        """Add the check to a connection that this thread has just opened, if it needs one."""
         is_other = running_job() or not _thread.serves_requests
         if is_other and not (is_slot() or isinstance(wrapper.close_if_health_check_failed, cls)):
             wrapper.close_if_health_check_failed = check = cls(wrapper, is_slot)
@@ -83,7 +83,7 @@ class ConnectionCheck:
         if self._checked_after != _jobs.started and self._may_replace():
             self._checked_after, wrapper = _jobs.started, self._wrapper
             if self._is_dead():
-                # First, or a connection pool would pass the session on.
+                # Close the driver's connection first, or a connection pool would reuse it.
                 with suppress(wrapper.Database.Error):
                     wrapper.connection.close()
                 self._session = None
@@ -112,6 +112,7 @@ class ConnectionCheck:
         # After a raw BEGIN, only the driver knows of the transaction. Zero means idle.
         status = getattr(getattr(wrapper.connection, "info", None), "transaction_status", 0)
         if self._has_state or status:
-            # Code that relies on a lock or a parameter has to see an error first.
+            # The code may rely on this session's locks, parameters or transaction. Replace the
+            # session only after that code has seen an error.
             return self._was_refused or bool(getattr(wrapper.connection, "closed", False))
         return self._was_refused or not wrapper.is_usable()

@@ -38,7 +38,7 @@ _SWEEP_EVERY: Final = 0.5
 #: Seconds for which a session is reused. Changes to roles, passwords and DNS apply after that.
 _MAX_AGE: Final = 60.0
 
-#: Seconds that a session may be idle before it has to prove that the server is still there.
+#: Seconds that a session may be idle and still be reused without another round trip to test it.
 _TRUSTED_FOR: Final = 0.1
 
 #: Seconds to wait for the server to confirm a reset.
@@ -80,7 +80,7 @@ class _Session:
 
     def start_reset(self) -> None:
         """Move to a new psycopg connection, and start resetting the session. Does not wait."""
-        # To Django, and to any cursor that the job has left behind, the old one is now closed.
+        # The old connection now looks closed to Django, and to any cursor that the job has kept.
         self.connection = renew(self.connection, AdaptersMap(self._adapters))
         track(self.connection)
         for name, value in self._attributes.items():
@@ -95,7 +95,7 @@ class _Session:
                 return False
             if monotonic() - self.idle_since < _TRUSTED_FOR:
                 return True
-            # A server that has vanished doesn't close its sockets.
+            # Test it with a second reset: a server that has vanished doesn't close its sockets.
             self._send_reset()
             return self._read_reset()
         except psycopg.OperationalError:
@@ -150,14 +150,14 @@ class _IdleSessions:
         self._schedule_sweep()
 
     def take(self, alias: str, params: dict[str, Any]) -> _Session | None:
-        """Return the session that was used last, so that surplus ones become idle."""
+        """Take the most recently used session, so that surplus ones stay idle and get closed."""
         try:
             session = self._by_alias[alias].pop()
         except IndexError:
             return None
         if session.params == params and session.finish_reset():
             return session
-        # The caller opens one instead, so there are never more sessions than threads.
+        # The caller opens a new session, so close this one to keep at most one per thread.
         session.close()
         return None
 
@@ -205,7 +205,7 @@ class _Driver:
         return getattr(psycopg, name)
 
     def connect(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
-        """As in psycopg, but prefer an idle session."""
+        """Like ``psycopg.connect``, but reuse an idle session if there is one."""
         self.session = None
         if args or _idle.watch is None or not self._can_reset:
             return self._open(*args, **params)
@@ -302,8 +302,8 @@ def forbid_reuse(wrapper: BaseDatabaseWrapper) -> None:
 def outlasts_reset(query: str) -> bool:
     """Return whether a query may set a custom parameter, such as ``app.tenant_id``.
 
-    A session can't forget one. After a reset it reads as an empty string instead of NULL, which a
-    row-level security policy may treat differently.
+    ``DISCARD ALL`` doesn't remove such a parameter. It then reads as an empty string instead of
+    NULL, which a row-level security policy may treat differently.
     """
     return _SETS_CUSTOM_PARAMETER.search(query.lower()) is not None
 

@@ -1,12 +1,14 @@
 """Detect a handler's connection that has silently stopped answering, and end its server session.
 
-Our own sessions are closed after a response timeout. A handler's connection can't be, because its
-query or commit may rightly take hours. So whenever it waits, for any statement, a new connection
-asks the server what the session is doing. If the session is twice found gone, or waiting for us,
-then something in between has lost the connection.
+The worker closes its own sessions after a response timeout. It can't do that to a handler's
+connection, whose query or commit may rightly take hours. So during a long wait for a response, the
+worker opens another connection and asks the server what the session is doing. If two checks in a
+row find the session gone, or waiting for its client, the network or a proxy has lost the
+connection.
 
-The server may not know that. Its orphaned session would keep the locks that the job's next attempt
-needs, so its query is cancelled. If the session stays, it is terminated, except behind Pgpool-II.
+The server may not have noticed. The orphaned session would keep locks that the job's next attempt
+needs, so the worker cancels its query. If the session remains, the worker terminates it, except
+behind Pgpool-II.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from ....store.outages import LONGEST_OUTAGE, is_unavailable
 from ...outages import LONGEST_PAUSE
 
 #: Whether the handler is running a query of its own outside a transaction. A pooler may send that
-#: to a replica, where we can't see it.
+#: query to a replica, where the worker can't see it.
 may_use_replica: Final = ContextVar("pgjobs_may_use_replica", default=False)
 
 #: Seconds that a session gets to end by itself after its query is cancelled.
@@ -67,14 +69,20 @@ def detect_pgpool(wrapper: BaseDatabaseWrapper) -> None:
 
 
 def label_query(wrapper: BaseDatabaseWrapper, job_id: int, query: str) -> str:
-    """Prefix a query with the comments by which a force stop finds and judges its session."""
+    """Prefix a query with the comment by which a force stop finds the job's session.
+
+    Behind Pgpool-II, a second comment says so.
+    """
     if _uses_pgpool.get(wrapper.alias):
         return f"{comment_of(job_id)} {PGPOOL_COMMENT} {query}"
     return f"{comment_of(job_id)} {query}"
 
 
 def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
-    """Keep a new transaction recognizable behind a pooler, if its queries have no comments."""
+    """Put the job's id in the ``application_name`` of a new transaction behind a pooler.
+
+    The worker needs that to find the session if the job's queries have no comments.
+    """
     shard, connection = get_shards().get(wrapper.alias), wrapper.connection
     is_pooled = is_behind_pooler(wrapper.alias) or (shard and not shard.settings.keeps_state)
     if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
@@ -104,7 +112,8 @@ class _Watch:
         try:
             return self._wait(connection, watched, *args, **options)
         except BaseException as error:
-            # An error with a SQLSTATE is an answer. A job's timeout leaves the query unanswered.
+            # An error with a SQLSTATE came from the server. After any other error, such as the
+            # job's timeout, the server may still be running the query.
             is_unanswered = connection.closed or self._is_waiting()
             if was_open and is_unanswered and not getattr(error, "sqlstate", None):
                 loss = self._comment(), monotonic()
@@ -122,7 +131,7 @@ class _Watch:
 
     def _is_lost(self) -> bool:
         was_missing, self._was_missing = self._was_missing, False
-        # If the server can't be asked, it may only be out of connections.
+        # A failed check proves nothing: the server may only be out of connections.
         with suppress(psycopg.Error):
             self._was_missing = self._is_waiting() and self._is_missing()
         return was_missing and self._was_missing
@@ -159,7 +168,7 @@ class _Watch:
     def _inquiry(self, comment: str | None) -> Iterator[tuple[Any, int | None, str | None]]:
         """Yield a new connection, and the pid or else the comment that identifies the session."""
         with connect_beside(self._alias) as other, other.transaction():
-            # An assumed role may neither see nor signal the sessions of its login.
+            # After SET ROLE, a session may be unable to see or signal those of its login role.
             other.execute("SET LOCAL ROLE NONE")
             yield (other, self._pid, None) if is_direct(other) else (other, None, comment)
 

@@ -1,7 +1,8 @@
 """End an attempt: decide its outcome, send its signals, and submit it to be recorded.
 
-The handler's thread, a watchdog and a shutdown can all try that at once. The first ``decide``
-wins, and the signals are sent and the outcome is submitted once, by any of them.
+The handler's thread, a watchdog and a shutdown can all try to end the same attempt at once. The
+first call of ``decide`` sets the outcome. Any of those threads may then send the signals or submit
+the outcome, but each happens only once.
 """
 
 from __future__ import annotations
@@ -37,10 +38,10 @@ from .failures import classify, released
 from .legacy_results import adapt_result
 from .reporting import asend, log, prepare_report, send
 
-#: Seconds that an interrupted handler gets to send the signals in its own thread.
+#: Seconds that an interrupted handler's thread gets to send the signals before another one does.
 _RETURN_WITHIN: Final = 0.5
 
-#: Seconds that an outcome waits for signal receivers in another thread.
+#: Seconds that ``end`` waits for signal receivers before it submits the outcomes anyway.
 _RECEIVE_WITHIN: Final = 5.0
 
 
@@ -57,7 +58,7 @@ def end(
 
     Args:
         outcome_of: Returns the outcome of an attempt that has none yet.
-        error: For the signals and the report.
+        error: The exception to pass to signal receivers, the log and Sentry.
         is_running: The handler may still be running and hold any lock, so nothing waits for it.
     """
     for attempt in attempts:
@@ -75,7 +76,10 @@ def _scope_of(attempt: Attempt) -> Context:
 
 
 def decide_own(attempt: Attempt) -> bool:
-    """Decide on what a chunk handler has set for a job. Return whether it has an outcome now."""
+    """Apply the outcome that a chunk's handler has set for this one job, if any.
+
+    Return whether the attempt has an outcome now.
+    """
     own = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
     if own is not None and attempt.outcome is None:
         if isinstance(own, Completion):
@@ -88,7 +92,8 @@ def decide_own(attempt: Attempt) -> bool:
 def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | None = None) -> None:
     """Set an attempt's outcome unless it has one, and prepare its signals and its report."""
     if attempt.is_lost and _may_have_stopped_early(attempt, outcome):
-        # After an outage, the lease may turn out to be valid, and the outcome be recorded.
+        # The handler may have stopped only because it was told that its lease was lost. After an
+        # outage the lease may still be valid, and unfinished work must not be recorded as final.
         outcome = released(attempt)
     report = prepare_report(attempt, outcome, error)
     with attempt.lock:
@@ -127,7 +132,11 @@ def success(attempt: Attempt, result: Any) -> Success:
 
 
 def _has_done_all(attempt: Attempt) -> bool:
-    """Return whether a handler that returned had no reason to stop early, and can't be undone."""
+    """Return whether a handler that returned has done all of its work, irreversibly.
+
+    One that timed out or saw a request to stop may have returned early. The work of an atomic job
+    can still be rolled back.
+    """
     is_atomic = attempt.definition is not None and attempt.definition.atomic
     return not (
         is_atomic or has_seen_stop(attempt.context) or attempt.handler_context._is_cut_short
@@ -135,6 +144,7 @@ def _has_done_all(attempt: Attempt) -> bool:
 
 
 def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
+    """Return whether an outcome may be only the handler's response to a request to stop."""
     if isinstance(outcome, Ending):
         return outcome.outcome is Outcome.CANCELLED
     job = attempt.definition
@@ -143,7 +153,7 @@ def _may_have_stopped_early(attempt: Attempt, outcome: AttemptOutcome) -> bool:
 
 
 def _with_start(attempt: Attempt, ending: Ending) -> Ending:
-    """Add whether the handler was called, for the endings whose effect depends on that."""
+    """Set ``has_started`` on an ending whose effect depends on whether the handler was called."""
     is_cut_short = attempt.runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
     if not (is_cut_short or ending.outcome is Outcome.RELEASED):
         return ending

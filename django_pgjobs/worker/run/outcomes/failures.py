@@ -68,8 +68,9 @@ from .uncounted_attempts import may_repeat, uncounted, uncounted_after_shutdown
 _REQUEUE_DELAY: Final = timedelta(seconds=15)
 _MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
-#: A job that finds its limit exhausted more often in a row may be the cause, as a prompt above
-#: a token limit is. It gets a delay of its own, because each start holds up all the other jobs.
+#: A job that reports its limit as exhausted more than this many times in a row may be the cause
+#: itself, like a prompt that exceeds a token limit. It then gets its own growing delay, because
+#: each of its reports blocks all the other jobs under that limit.
 _USUAL_EXHAUSTIONS: Final = 3
 _MAX_EXHAUSTION_DELAY: Final = timedelta(hours=1)
 
@@ -136,7 +137,7 @@ def _slowed(attempt: Attempt, ending: Ending, cause: str) -> Ending:
 
 
 def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
-    """Return a snooze that also closes a limit."""
+    """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
     job, name, duration = attempt.job, error.limit_name, _checked(error.delay)
     own = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
     if own is None:
@@ -163,7 +164,7 @@ def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
 
 
 def _unkeyed_gate(name: str) -> str | None:
-    """Return the gate of a limit that other jobs declare, unless it is unknown or has keys."""
+    """Return the gate of a limit that other jobs declare; None if it is unknown or has keys."""
     limits = (limit for job in registry for limit in job.limits if limit.name == name)
     return next((one.gate_of(0, {}) for one in limits if not (one.by or one.per_tenant)), None)
 
@@ -203,7 +204,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
             error, attempt=attempt.context.attempt, max_attempts=attempt.context.max_attempts
         ),
     )
-    # Another framework has already acted on its task's error.
+    # Don't requeue the task of another framework, which has already acted on the error.
     if not attempt.lifecycle.is_external and is_caused_by_shutdown(attempt.handler_context, error):
         return uncounted_after_shutdown(attempt, failure)
     if definition.breaker:
@@ -216,7 +217,7 @@ def _failed(attempt: Attempt, error: BaseException) -> Ending:
 
 
 def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
-    """Requeue a job whose arguments don't match its handler, so none of its code has run."""
+    """Requeue a job whose arguments don't match its handler. None of the handler has run."""
     message = "%s The job is requeued. If the arguments have changed, add upcast. id=%s"
     log(logging.WARNING, message, problem.replace("\n", " "), attempt.job.id)
     return replace(_postponed(attempt, error_class, problem), has_started=False)
@@ -225,7 +226,8 @@ def _until_upcast(attempt: Attempt, error_class: str, problem: str) -> Ending:
 def _unbuilt(attempt: Attempt, error: BaseException) -> Ending | None:
     """Return the ending of an attempt whose arguments could not be rebuilt, or None if they were.
 
-    The job waits for a deploy, but that can't help if a validator rejects them for good.
+    The job is requeued, because a deploy may fix that. But a validator may always reject the
+    arguments, so with ``EXACT_TYPES`` the job is dead once its free retries are used up.
     """
     definition = attempt.definition
     if definition is None or Typed not in map(type, attempt.context.arguments.values()):
@@ -255,16 +257,23 @@ def _unbuilt(attempt: Attempt, error: BaseException) -> Ending | None:
 
 
 def _fingerprint(definition: JobDefinition, error: BaseException) -> str:
-    """Tell jobs apart by their handler's frame, or by name if the error has no such frame."""
+    """Return the fingerprint that groups similar errors, and differs between handlers.
+
+    It includes the job's name if the traceback has no frame of the handler.
+    """
     code = getattr(unwrap(definition.function), "__code__", None)
     has_frame = any(frame.f_code is code for frame, _ in traceback.walk_tb(error.__traceback__))
     return fingerprint_of(error, "" if has_frame else definition.name)
 
 
 def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending) -> Ending:
-    """Slow down a job that keeps failing as a probe: its backoff grows only with its attempts."""
+    """Lengthen the delay of a job that keeps failing as a circuit breaker's probe.
+
+    A failed probe doesn't count as an attempt, so the job's usual backoff would never grow.
+    """
     retry, number = count_retry(attempt.context, "breaker"), attempt.context.attempt
-    # Only the database knows if this failure counts, so take them all, less the earlier attempts.
+    # Only the database knows whether a failure counts as an attempt. So count every failure, and
+    # subtract the earlier attempts, which did count.
     least, usual = slowdown(retry.number - (number - 1)), failure.delay
     if usual is None:
         usual = longest_backoff(*backoff_bounds(definition.backoff), number)
@@ -272,7 +281,10 @@ def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending)
 
 
 def _until_migrated(attempt: Attempt, failure: Ending, migration: str) -> Ending:
-    """Requeue a job a limited number of times: the migration may not be what it lacks."""
+    """Requeue a job whose query failed while a migration was unapplied.
+
+    The number of such retries is limited, because the error may have another cause.
+    """
     retry = count_retry(attempt.context, "unmigrated")
     if not retry.is_allowed:
         return failure
@@ -347,7 +359,10 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
 
 
 def stopped_at(attempt: Attempt, error: BaseException, stack: str) -> Ending:
-    """Return the ending of a handler that raised nothing, with its ``stack`` as the traceback."""
+    """Return the ending of a handler that was stopped from outside, with its ``stack``.
+
+    The handler didn't raise ``error``, so the stack is stored in place of a traceback.
+    """
     return replace(classify(attempt, error), traceback=storable(stack, MAX_TRACEBACK) or None)
 
 
@@ -364,8 +379,8 @@ def process_died(attempt: Attempt, error: ProcessDied, stack: str, *, is_first: 
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
     The exception is a job that was already suspected of crashing processes and has now crashed a
-    fresh one on its own. That is a poison pill, and the job is dead. A process that got the
-    signal of a shutdown hasn't crashed.
+    fresh one on its own. That is a poison pill, and the job is dead. A process that died from a
+    shutdown's signal hasn't crashed, so its attempt is not counted.
 
     Args:
         stack: The stack that the process wrote when it crashed. May be empty.

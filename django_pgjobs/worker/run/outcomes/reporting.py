@@ -1,7 +1,7 @@
-"""Report what was recorded of an attempt, to the log and to Sentry. Nothing here raises.
+"""Report an attempt's recorded outcome to the log and to Sentry. Nothing here raises.
 
-The line is logged directly and not by a signal receiver, because sending a signal costs as much as
-all the other overhead of a small job.
+The worker logs the outcome directly, and not from a signal receiver, because sending a signal
+costs as much as all the other overhead of a small job.
 
 ``send_robust`` catches every ``Exception`` from a receiver, but not SystemExit and the like, nor
 an exception that a log handler raises while the error is logged. Those are caught here, because
@@ -69,9 +69,10 @@ def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]
 def prepare_report(
     attempt: Attempt, outcome: AttemptOutcome, error: BaseException | None
 ) -> Callable[[EndedJob], None] | None:
-    """Return what reports an attempt after the write, or None if nothing would receive that.
+    """Return a function that reports the attempt once its outcome is recorded.
 
-    It runs with the caller's context variables, which hold Sentry's scope and a log's bindings.
+    The function runs with this caller's context variables, which hold Sentry's scope and the
+    values bound to loggers. Return None for a success that neither Sentry nor the log would get.
     """
     reporter = find_reporter()
     if not (reporter or isinstance(outcome, Ending) or logger.isEnabledFor(logging.INFO)):
@@ -84,7 +85,7 @@ def prepare_report(
 
 
 def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
-    """Log an attempt's one line, never with the arguments, and tell Sentry if the job is over."""
+    """Log one line for an attempt, without its arguments. Tell Sentry if the job is finished."""
     context, outcome, is_dead = attempt.context, stored.outcome, stored.status == JobStatus.DEAD
     extra: dict[str, object] = {
         "job_id": context.id,
@@ -143,7 +144,7 @@ def was_interrupted(attempt: Attempt, stored: EndedJob) -> bool:
 def _tell_sentry(
     attempt: Attempt, error: BaseException | None, stored: EndedJob
 ) -> dict[str, bool]:
-    """Report a job that is over. Return the ``extra`` of its log line."""
+    """Report a finished job to Sentry. Return the ``extra`` for the attempt's log line."""
     if stored.status in FINAL and (reporter := find_reporter()):
         job, is_dead = attempt.job, stored.status == JobStatus.DEAD
         with errors_logged(_SENTRY_FAILED):
@@ -203,5 +204,5 @@ def log(level: int, message: str, *args: object, **options: Any) -> None:
 
 
 def log_aside(level: int, message: str, *args: object) -> None:
-    """Like ``log``, but wait only a second: a handler may hold one of logging's locks."""
+    """Log in another thread, and wait at most a second: a stuck job may hold a logging lock."""
     run_aside(log, level, message, *args, within=1.0)

@@ -19,7 +19,8 @@ from ...attempts import Attempt
 _ROLLED_BACK: Final = "pgjobs_has_rolled_back"
 _STEP_CALLS: Final = (Journal.call.__code__, Journal.acall.__code__)
 
-#: They return when an email or event is delivered. An exit is their backend's, and proves nothing.
+#: Our own handlers return once an email or event is delivered, and never exit. A SystemExit comes
+#: from their backend, and doesn't prove delivery.
 _OWN_JOBS: Final = ("django_pgjobs.mail.", "django_pgjobs.outbox.")
 
 

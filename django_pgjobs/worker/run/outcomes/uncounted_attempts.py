@@ -1,8 +1,8 @@
 """An attempt that failed because of a shutdown or its database's outage doesn't count.
 
 A handler can also cause such an error itself, by ending its session or filling the disk, and
-nothing tells that from an outage. So a job has a limited number of free retries, counted in its
-meta.
+the worker can't tell that from an outage. So a job has a limited number of free retries, which are
+counted in its ``meta``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _LONGEST_DELAY: Final = 30
 
 
 def uncounted(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
-    """Return the ending that requeues a failed attempt, or ``failure`` if that counts."""
+    """Return an ending that requeues the job after an outage, or else ``failure`` unchanged."""
     if (kind := _kind_of(attempt, failure, error)) is None:
         return failure
     retry = count_retry(attempt.context, kind)
