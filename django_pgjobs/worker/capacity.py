@@ -237,7 +237,8 @@ def find_slow_surplus(
     last = max((n for n, job in enumerate(jobs) if job.job_name in staying), default=0)
     added = defaultdict[int, float](float)
     for index, job in enumerate(jobs):
-        load, seconds = loads[job.job_name], work[job.job_name]
+        load = loads[job.job_name]
+        seconds = work[job.job_name]
         is_booked = load.work + added[id(load)] >= load.size * MAX_PREFETCH_WAIT
         if index > last and seconds >= PREFETCH_SECONDS and is_booked:
             return jobs[index:]

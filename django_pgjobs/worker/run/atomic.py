@@ -59,7 +59,8 @@ def run_atomically(attempt: Attempt, call: Callable[[], object]) -> Recorded | S
     # That statement couldn't see the receipt, so look for it before calling the handler again.
     if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
         return committed
-    own, outcome = HandlerTransaction(attempt.context), None
+    own = HandlerTransaction(attempt.context)
+    outcome = None
     try:
         with own.open():
             # The job's timeout ends when this returns, so it can't interrupt the commit.

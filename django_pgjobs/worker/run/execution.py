@@ -127,7 +127,8 @@ class _Driver:
             _requeue_unknown(chunk, UnknownJob(self.registry.explain_missing(first.job.job_name)))
             return None
         for attempt in chunk:
-            attempt.definition, attempt.started_at = definition, perf_counter()
+            attempt.definition = definition
+            attempt.started_at = perf_counter()
         return definition
 
     def _decide(self, chunk: Chunk, result: Any, error: BaseException | None) -> None:
@@ -189,7 +190,8 @@ class Execution(_Driver):
             attempt.submit()
 
     def _run(self, definition: JobDefinition, chunk: Chunk, deadline: Deadline | None) -> None:
-        first, result = chunk[0], None
+        first = chunk[0]
+        result = None
         with sentry_scope(definition, first):
             try:
                 ready = self._prepare(definition, chunk)
@@ -220,7 +222,8 @@ class Execution(_Driver):
 
     def _call(self, definition: JobDefinition, ready: Chunk, deadline: Deadline | None) -> Any:
         begin(ready)
-        context, chain = ready[0].context, self.chain
+        context = ready[0].context
+        chain = self.chain
         try:
             # An async handler's timeout is enforced by its event loop: see acall().
             if not (deadline and deadline.seconds) or definition.is_async:
@@ -351,7 +354,9 @@ def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
     if definition.chunk is None:
         decode(definition, chunk[0])
         return chunk
-    ready, jobs, outage = [], list[ChunkedJob](), None
+    ready: list[Attempt] = []
+    jobs: list[ChunkedJob] = []
+    outage: StorageUnavailable | None = None
     for attempt in chunk:
         job = cast(ChunkedJob, attempt.context)
         if outage is not None and FILE_MARK in attempt.job.payload:
@@ -361,7 +366,8 @@ def _decode_all(definition: JobDefinition, chunk: Chunk) -> Chunk:
         try:
             decode(definition, attempt)
         except StorageUnavailable as error:
-            job.end(outage := error)
+            outage = error
+            job.end(error)
         except BaseException as error:
             job.end(error)
         else:

@@ -75,7 +75,8 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     """
     if definition.is_async:
         return _call_in_own_loop(definition, context)
-    forks, lifecycle = _forks.count, definition.lifecycle
+    forks = _forks.count
+    lifecycle = definition.lifecycle
     try:
         try:
             with Haltable(context):
@@ -199,7 +200,8 @@ async def _acall_in_time(
     definition: JobDefinition, context: JobContext, timeout: timedelta
 ) -> Any:
     context._expires_at = monotonic() + timeout.total_seconds()
-    loop, limit = asyncio.get_running_loop(), asyncio.timeout(None)
+    loop = asyncio.get_running_loop()
+    limit = asyncio.timeout(None)
     timer = _LoopTimer(limit, loop.time() + timeout.total_seconds(), context._overtime)
     try:
         async with limit:
@@ -223,7 +225,9 @@ class _LoopTimer:
     """Expires an asyncio timeout at the loop's time ``at``, or later if progress extends it."""
 
     def __init__(self, limit: asyncio.Timeout, at: float, overtime: Overtime) -> None:
-        self._limit, self._at, self._overtime = limit, at, overtime
+        self._limit = limit
+        self._at = at
+        self._overtime = overtime
         self.handle = asyncio.get_running_loop().call_at(at, self._ring)
 
     def _ring(self) -> None:
@@ -298,7 +302,8 @@ def _checked(result: Any, registry: Registry, context: JobContext) -> Any:
 
 
 def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> GetResult | None:
-    chain, chain_is_async = innermost, is_async
+    chain = innermost
+    chain_is_async = is_async
     for path in reversed(paths):
         factory = find_factory(path)
         is_async_here = _is_async(factory, chain_is_async)
@@ -312,7 +317,8 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
         middleware = _make(factory, adapted, path)
         if middleware is not None:
             middleware_in_use[path, is_async] = middleware
-            chain, chain_is_async = middleware, is_async_here
+            chain = middleware
+            chain_is_async = is_async_here
     return None if chain is innermost else _adapt(chain, chain_is_async, is_async)
 
 

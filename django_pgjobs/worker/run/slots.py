@@ -84,7 +84,9 @@ def return_connections(also_of: threading.Thread | None = None) -> int:
     if not _borrowers:
         return 0
     # Copy the borrowers first, so that a thread that starts meanwhile doesn't look finished.
-    borrowers, alive, count = _borrowers.copy(), set(threading.enumerate()) - {also_of}, 0
+    borrowers = _borrowers.copy()
+    alive = set(threading.enumerate()) - {also_of}
+    count = 0
     for connection, thread in borrowers.items():
         is_ours = thread not in alive and _borrowers.pop(connection, None) is not None
         if is_ours and connection.connection and not connection.allow_thread_sharing:

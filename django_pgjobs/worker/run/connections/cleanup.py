@@ -309,7 +309,8 @@ class QueryMonitor:
         context: Mapping[str, Any],
     ) -> Any:
         """Execute a query. This is a Django execute wrapper."""
-        job, connection = running_job(), context["connection"]
+        job = running_job()
+        connection = context["connection"]
         if job is None or _is_borrowed(connection):
             return execute(sql, params, many, context)
         # Refuse the query before it overwrites pgjobs_origin. Another job may be using this

@@ -75,13 +75,15 @@ class ConnectionCheck:
 
     def reset(self) -> None:
         """Note that the connection has a new session."""
-        self._session, self._checked_after = self._wrapper.connection, _jobs.started
+        self._session = self._wrapper.connection
+        self._checked_after = _jobs.started
         self._has_state = self._was_refused = False
 
     def __call__(self) -> None:
         """Close the connection if it is dead. Django then opens a new one."""
         if self._checked_after != _jobs.started and self._may_replace():
-            self._checked_after, wrapper = _jobs.started, self._wrapper
+            self._checked_after = _jobs.started
+            wrapper = self._wrapper
             if self._is_dead():
                 # Close the driver's connection first, or a connection pool would reuse it.
                 with suppress(wrapper.Database.Error):
@@ -97,7 +99,8 @@ class ConnectionCheck:
             return execute(sql, *args)
         except Error as error:
             if is_unavailable(error):
-                self._was_refused, self._checked_after = True, _jobs.started
+                self._was_refused = True
+                self._checked_after = _jobs.started
             raise
 
     def _may_replace(self) -> bool:

@@ -240,7 +240,8 @@ def install_driver(wrapper: BaseDatabaseWrapper) -> None:
 
 
 def _can_reset(connection: psycopg.Connection[Any]) -> bool:
-    autocommit, connection.autocommit = connection.autocommit, True
+    autocommit = connection.autocommit
+    connection.autocommit = True
     can_reset = can_reset_session(connection, pid=connection.info.backend_pid)
     connection.autocommit = autocommit
     return can_reset
@@ -274,7 +275,8 @@ def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
         # Only a session that the driver has opened is kept: a connection pool owns the others.
         install_driver(wrapper)
         return False
-    session, driver.session = driver.session, None
+    session = driver.session
+    driver.session = None
     if (
         session is None
         or session.connection is not wrapper.connection

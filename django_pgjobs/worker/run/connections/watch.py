@@ -83,7 +83,8 @@ def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
 
     The worker needs that to find the session if the job's queries have no comments.
     """
-    shard, connection = get_shards().get(wrapper.alias), wrapper.connection
+    shard = get_shards().get(wrapper.alias)
+    connection = wrapper.connection
     is_pooled = is_behind_pooler(wrapper.alias) or (shard and not shard.settings.keeps_state)
     if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
         with wrapper.wrap_database_errors:
@@ -106,7 +107,8 @@ class _Watch:
         self._was_missing = False
 
     def __call__(self, gen: Generator[Any, Any, Any], *args: Any, **options: Any) -> Any:
-        connection, self._was_missing = self._connection, False
+        connection = self._connection
+        self._was_missing = False
         watched = bounded(connection, gen, self._interval.total_seconds(), self._is_lost)
         was_open = not connection.closed
         try:
@@ -130,7 +132,8 @@ class _Watch:
         return None if job is None or self._connection.autocommit else comment_of(job.id)
 
     def _is_lost(self) -> bool:
-        was_missing, self._was_missing = self._was_missing, False
+        was_missing = self._was_missing
+        self._was_missing = False
         # A failed check proves nothing: the server may only be out of connections.
         with suppress(psycopg.Error):
             self._was_missing = self._is_waiting() and self._is_missing()

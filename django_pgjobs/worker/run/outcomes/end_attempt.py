@@ -106,7 +106,8 @@ def decide(attempt: Attempt, outcome: AttemptOutcome, error: BaseException | Non
             attempt.report = report
             if signals.job_finished.receivers or signals.job_failed.receivers:
                 attempt.unsent_signals = list(_signals(attempt, outcome, error))
-        attempt.outcome, attempt.phase = outcome, Phase.DECIDED
+        attempt.outcome = outcome
+        attempt.phase = Phase.DECIDED
 
 
 def success(attempt: Attempt, result: Any) -> Success:
@@ -187,8 +188,11 @@ def _forecast(attempt: Attempt, decided: AttemptOutcome) -> tuple[Outcome, bool]
 
     Only signals may use this: they are sent in the handler's thread, before the write.
     """
-    context, definition, outcome = attempt.context, attempt.definition, decided.outcome
-    reason, has_attempts = context._stop_reason, context.attempt < context.max_attempts
+    context = attempt.context
+    definition = attempt.definition
+    outcome = decided.outcome
+    reason = context._stop_reason
+    has_attempts = context.attempt < context.max_attempts
     is_committed = attempt.lifecycle.is_external or (definition and definition.atomic)
     stands = isinstance(decided, Success) and decided.overrides_cancellation
     is_irrevocable = stands or (outcome is Outcome.COMPLETED and is_committed)

@@ -116,7 +116,8 @@ def _classify(attempt: Attempt, error: BaseException) -> Ending:
 
 
 def _snoozed(attempt: Attempt, error: Snooze | Suspended) -> Ending:
-    (job_id, fence_token), delay = attempt.key, _checked(error.delay)
+    job_id, fence_token = attempt.key
+    delay = _checked(error.delay)
     ending = Ending(id=job_id, fence_token=fence_token, outcome=Outcome.SNOOZED, delay=delay)
     if isinstance(error, Postponed):
         ending = _slowed(attempt, ending, "postponed")
@@ -138,7 +139,9 @@ def _slowed(attempt: Attempt, ending: Ending, cause: str) -> Ending:
 
 def _exhausted(attempt: Attempt, error: LimitExhausted) -> Ending:
     """Return an ending that snoozes the job, and blocks the other jobs under the same limit."""
-    job, name, duration = attempt.job, error.limit_name, _checked(error.delay)
+    job = attempt.job
+    name = error.limit_name
+    duration = _checked(error.delay)
     own = next((gate for gate in job.gates if gate.partition("/")[0] == LIMIT + name), None)
     if own is None:
         message = "The job reports limit %r as exhausted. Add it to its limits: id=%s name=%s"
@@ -271,10 +274,12 @@ def _under_breaker(attempt: Attempt, definition: JobDefinition, failure: Ending)
 
     A failed probe doesn't count as an attempt, so the job's usual backoff would never grow.
     """
-    retry, number = count_retry(attempt.context, "breaker"), attempt.context.attempt
+    retry = count_retry(attempt.context, "breaker")
+    number = attempt.context.attempt
     # Only the database knows whether a failure counts as an attempt. So count every failure, and
     # subtract the earlier attempts, which did count.
-    least, usual = slowdown(retry.number - (number - 1)), failure.delay
+    least = slowdown(retry.number - (number - 1))
+    usual = failure.delay
     if usual is None:
         usual = longest_backoff(*backoff_bounds(definition.backoff), number)
     return replace(failure, delay=least if least > usual else failure.delay, outages=retry.counts)

@@ -86,7 +86,9 @@ def prepare_report(
 
 def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> None:
     """Log one line for an attempt, without its arguments. Tell Sentry if the job is finished."""
-    context, outcome, is_dead = attempt.context, stored.outcome, stored.status == JobStatus.DEAD
+    context = attempt.context
+    outcome = stored.outcome
+    is_dead = stored.status == JobStatus.DEAD
     extra: dict[str, object] = {
         "job_id": context.id,
         "job_name": context.name,
@@ -99,7 +101,8 @@ def report(attempt: Attempt, error: BaseException | None, stored: EndedJob) -> N
         extra |= _tell_sentry(attempt, None, stored)
         message = "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s"
         log(logging.ERROR, message, context.id, context.name, extra=extra)
-        job, worker = attempt.job, WorkerId(context.worker_id)
+        job = attempt.job
+        worker = WorkerId(context.worker_id)
         lost = ReapedAttempt(
             job.id, job.job_name, job.queue_name, worker, job.attempt, JobStatus.DEAD
         )
@@ -146,7 +149,8 @@ def _tell_sentry(
 ) -> dict[str, bool]:
     """Report a finished job to Sentry. Return the ``extra`` for the attempt's log line."""
     if stored.status in FINAL and (reporter := find_reporter()):
-        job, is_dead = attempt.job, stored.status == JobStatus.DEAD
+        job = attempt.job
+        is_dead = stored.status == JobStatus.DEAD
         with errors_logged(_SENTRY_FAILED):
             if is_dead and error is None and not is_expected(attempt.outcome):
                 cause = "it was interrupted" if attempt.is_requeued else "its last attempt failed"

@@ -80,7 +80,8 @@ def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | N
 def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     if not is_unavailable(error) or (connection := connection_of(error)) is None:
         return False
-    failed, own = connection.settings_dict, connections.settings[attempt.context.database]
+    failed = connection.settings_dict
+    own = connections.settings[attempt.context.database]
     is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
     # A timeout that interrupts a query breaks the connection.
     is_timeout = any(isinstance(one, JobTimeout) for one in chain_of(error))
