@@ -5,11 +5,15 @@ from __future__ import annotations
 import inspect
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
+from os.path import realpath
 from threading import get_ident
 from types import ModuleType
 from typing import Final, NamedTuple
+
+from django.apps import apps
+from django.conf import settings
 
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
 from ..parsing.suggestions import nearest
@@ -19,7 +23,6 @@ from ..store.gates.hooks import DeclaredHook
 from .arguments.old_workers import GUARD_NAME
 from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
-from .import_paths import find_copies
 from .schedules.declaration import Schedule
 
 _RENAME: Final = "Rename one of them with @job(name=…)."
@@ -165,7 +168,7 @@ class Registry:
     def peek_copies(self) -> dict[str, str]:
         """Map the modules that were imported by a second path to their usual names."""
         modules = {module for module, _ in self._origins.copy().values()}
-        return find_copies(modules.union(*self._declarers.copy().values()))
+        return _find_copies(modules.union(*self._declarers.copy().values()))
 
     def peek_definitions(self) -> list[JobDefinition]:
         """Like iterating, but never import anything."""
@@ -334,8 +337,34 @@ def _origin() -> tuple[str, int]:
 
 def _check_paths(error: type[Exception], *modules: str) -> None:
     """Raise ``error`` if a name is taken because one of ``modules`` is being imported again."""
-    for copy, usual in find_copies([*modules, _origin()[0]]).items():
+    for copy, usual in _find_copies([*modules, _origin()[0]]).items():
         raise error(f"One file is imported as {usual} and as {copy}. Import it only as {usual}.")
+
+
+def _find_copies(modules: Iterable[str]) -> dict[str, str]:
+    """Find modules that were imported by two paths, such as ``blog.jobs`` and ``apps.blog.jobs``.
+
+    Map each extra path to the preferred one, regardless of the order of the imports.
+    """
+    by_file = defaultdict(list)
+    for name in set(modules):
+        if file := getattr(sys.modules.get(name), "__file__", None):
+            by_file[realpath(file)].append(name)
+    ranked = [sorted(names, key=_rank_path) for names in by_file.values() if len(names) > 1]
+    return {
+        name: first
+        for first, *others in ranked
+        for name in others
+        # Otherwise two apps share a file on purpose, through a link.
+        if name.endswith(f".{first}") or first.endswith(f".{name}")
+    }
+
+
+def _rank_path(name: str) -> tuple[bool, int]:
+    """Prefer the path that the settings name, because every process imports that one."""
+    listed = getattr(settings, "PGJOBS", {}).get("JOB_MODULES") or ()
+    is_installed = any(name.startswith(f"{app.name}.") for app in apps.app_configs.values())
+    return not (is_installed or name in listed), len(name)
 
 
 def _is_same_again(known: JobDefinition, definition: JobDefinition) -> bool:

@@ -13,12 +13,13 @@ import json
 import logging
 import zlib
 from base64 import b64decode, b64encode, encodebytes
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from copy import copy
 from datetime import date, datetime, time
 from decimal import Decimal
 from email.header import Header
 from email.headerregistry import Address
+from email.message import Message
 from email.mime.base import MIMEBase
 from inspect import getattr_static
 from typing import Any, Final
@@ -37,7 +38,6 @@ from django.utils.functional import Promise
 
 from ..exceptions import InvalidPayload, PayloadTooLarge
 from .attributes import is_required
-from .rendering import copy_headers, differs_only_in_headers
 
 logger = logging.getLogger("django_pgjobs")
 
@@ -181,7 +181,7 @@ class StoredMessage(EmailMultiAlternatives):
         if self._is_custom:
             if reveals_subject or not self._has_plain_content(**options):
                 raise InvalidPayload("The backend changed content that a subclass had rendered.")
-            copy_headers(stored, changed, besides=self.changed_headers())
+            _copy_headers(stored, changed, besides=self.changed_headers())
         elif stored["Message-ID"]:
             changed.replace_header("Message-ID", stored["Message-ID"].strip())
         return changed
@@ -191,7 +191,7 @@ class StoredMessage(EmailMultiAlternatives):
         original = EmailMultiAlternatives()
         vars(original).update(vars(self) | self._original)
         plain = original.message(**options).as_bytes()
-        return differs_only_in_headers(
+        return _differs_only_in_headers(
             _parse(self._mime, is_legacy=False), _parse(plain, is_legacy=False)
         )
 
@@ -305,3 +305,37 @@ def _parse(data: bytes, *, is_legacy: bool, policy: Any = email.policy.default) 
         policy = email.policy.compat32.clone(max_line_length=None)
         return email.message_from_bytes(data, _LegacyMIME, policy=policy)
     return email.message_from_bytes(data, policy=policy.clone(refold_source="none"))
+
+
+# Compare what a subclass's message() rendered with what Django renders.
+
+
+def _differs_only_in_headers(custom: Message, plain: Message) -> bool:
+    """Return whether ``custom`` has the content of ``plain``, and no header that signs it."""
+    if any("signature" in name.lower() for name in custom):
+        return False
+    return _content_of(custom) == _content_of(plain)
+
+
+def _copy_headers(source: Message, target: Message, *, besides: Iterable[str]) -> None:
+    """Give ``target`` the headers of ``source``, except those that describe its content."""
+    kept = {"content-type", "content-transfer-encoding", *(name.lower() for name in besides)}
+    for name in set(target):
+        if name.lower() not in kept:
+            del target[name]
+    for name, value in source.raw_items():
+        if name.lower() not in kept:
+            target.set_raw(name, value)
+
+
+def _content_of(message: Message) -> list[Any]:
+    """Describe each part, without what differs between two renderings of the same content."""
+    parts = []
+    for part in message.walk():
+        kind = [pair for pair in part.get_params([]) if pair[0] != "boundary"]
+        headers = [] if part is message else part.items()
+        headers = [pair for pair in headers if pair[0].lower() != "content-type"]
+        data = part.get_payload(decode=True)
+        lines = data.splitlines() if isinstance(data, bytes) else None
+        parts.append((kind, headers, lines))
+    return parts

@@ -6,6 +6,7 @@ They only warn. A worker waits for its database and checks the tables before it 
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from ..adapters.versions import explain_untested
 from ..administration.cron.declared_schedules import list_unsynced, synchronize
 from ..conf import PgJobsSettings, get_settings
 from ..conf.defaults import NEWEST
+from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry, registry
 from ..shards import on_shard
@@ -36,7 +38,6 @@ from .outages import describe
 from .pools.pool import pools_wanted
 from .role_checks import check_roles
 from .run.outcomes.legacy_results import has_legacy_results
-from .shared_limits import warn_of_shared_limits
 from .watchdog import empty_context, run_aside
 
 logger = logging.getLogger("django_pgjobs")
@@ -83,7 +84,7 @@ class StartupChecks:
             _mention_original_defaults()
             warn_of_patches()
             warn_of_small_pools(self.options, registry)
-            warn_of_shared_limits(self.options, registry)
+            _warn_of_shared_limits(self.options, registry)
             _warn_of_unused_limits(self.options.pool)
         for settings in reached:
             run_aside(self._check_database, settings, within=_LONGEST_CHECK)
@@ -132,6 +133,31 @@ def _warn_of_unused_limits(default_pool: str) -> None:
                 "with pool='processes', or start the worker with --pool processes.",
                 key,
             )
+
+
+def _warn_of_shared_limits(options: WorkerOptions, jobs: Iterable[JobDefinition]) -> None:
+    """Warn if a strict worker's queues share a limit, where their order has no effect."""
+    if not (options.is_strict and options.queues):
+        return
+    lines: defaultdict[tuple[str, bool, bool, int], set[str]] = defaultdict(set)
+    for job in jobs:
+        queue = job.queue or options.settings.default_queue
+        for limit in job.limits:
+            # Jobs that count a limit by different kinds of key never wait in one line.
+            lines[limit.name, limit.per_tenant, bool(limit.by), job.priority].add(queue)
+    shared: dict[str, list[str]] = {}
+    for line, queues in lines.items():
+        in_order = [queue for queue in options.queues if queue in queues]
+        if len(in_order) > 1:
+            shared.setdefault(line[0], in_order)
+    for name, in_order in shared.items():
+        logger.warning(
+            "The queues %s share the limit %r at equal priorities. At a limit, priority decides "
+            "the order, and --strict has no effect. Give the jobs in %r a higher priority.",
+            ", ".join(map(repr, in_order)),
+            name,
+            in_order[0],
+        )
 
 
 def check_connections(settings: PgJobsSettings, needed: int = 0) -> None:

@@ -6,9 +6,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from collections.abc import Set as AbstractSet
 from contextlib import suppress
-from typing import Any
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any, Final
+from uuid import UUID
+
+from django.utils.dateparse import parse_date, parse_datetime, parse_duration, parse_time
 
 from ...definitions.arguments.codec import Typed, from_json, untagged
 from ...definitions.arguments.encryption import read_arguments
@@ -18,7 +24,18 @@ from ...definitions.attempts.context import JobContext, rerun_state
 from ...definitions.definition import JobDefinition
 from ...exceptions import InvalidPayload, StorageUnavailable
 from ...store.enqueue import NewJob
-from .equal_values import is_same_value
+
+#: A model's attribute keeps the text that it was assigned, until the row is read again.
+_PARSERS: Final[dict[type, Callable[[str], object]]] = {
+    int: Decimal,
+    float: Decimal,
+    Decimal: Decimal,
+    UUID: UUID,
+    datetime: parse_datetime,
+    date: parse_date,
+    time: parse_time,
+    timedelta: parse_duration,
+}
 
 
 def has_other_arguments(
@@ -43,7 +60,7 @@ def has_other_values(job: NewJob, caller: JobContext, definition: JobDefinition)
         claimed = _claimed(caller, definition)
     except StorageUnavailable:
         return True
-    return not is_same_value(_decoded(wanted), _decoded(claimed))
+    return not _is_same_value(_decoded(wanted), _decoded(claimed))
 
 
 def _wanted(job: NewJob, definition: JobDefinition) -> dict[str, Any]:
@@ -80,3 +97,39 @@ def _comparable(arguments: dict[str, Any], definition: JobDefinition) -> dict[st
 
 def _decoded(comparable: dict[str, Any]) -> dict[str, Any]:
     return {name: (untagged(from_json(data)), state) for name, (data, state) in comparable.items()}
+
+
+def _is_same_value(first: Any, second: Any) -> bool:
+    """Return whether two decoded arguments are equal once a database has stored them.
+
+    A form gives ``Decimal("19.9")`` and local time, and the row then gives ``Decimal("19.90")``
+    and UTC. Unlike a unique key, this sees both values, so it can keep the texts "1.1" and "1.10"
+    apart.
+    """
+    # A JSONField returns tuples as lists, and keys as text.
+    if isinstance(first, list | tuple) and isinstance(second, list | tuple):
+        return len(first) == len(second) and all(map(_is_same_value, first, second))
+    if isinstance(first, dict) and isinstance(second, dict):
+        return _is_same_value(_sorted_items(first), _sorted_items(second))
+    if isinstance(first, AbstractSet) and isinstance(second, AbstractSet):
+        return first == second or _is_same_value(sorted(first, key=str), sorted(second, key=str))
+    try:
+        return _read_like(first, second) == _read_like(second, first)
+    except (ValueError, ArithmeticError):
+        return bool(first == second)
+
+
+def _sorted_items(values: dict[Any, Any]) -> list[tuple[Any, Any]]:
+    return sorted(values.items(), key=lambda item: str(item[0]))
+
+
+def _read_like(value: object, other: object) -> object:
+    """Return a value in a form that can be compared with ``other``."""
+    if isinstance(value, str) and (parse := _PARSERS.get(type(other))):
+        value = parse(value)
+    if isinstance(value, float):
+        return Decimal(repr(value))
+    if isinstance(value, datetime) and value.tzinfo:
+        # In the hour that DST repeats, a time never equals one in another zone.
+        return value.astimezone(UTC)
+    return value
