@@ -19,7 +19,13 @@ from django_pgjobs.worker.finish.measurements import Measurements
 
 
 class Claim(NamedTuple):
-    """A claim that found jobs. ``at`` is on the monotonic clock."""
+    """A claim that found jobs.
+
+    Attributes:
+        at: when it ended, on the monotonic clock.
+        ms: how long it took.
+        waits_ms: of the jobs that were claimed for the first time, so that each job counts once.
+    """
 
     at: float
     ms: float
@@ -27,10 +33,11 @@ class Claim(NamedTuple):
 
 
 def read_claims(path: Path, *, since: float, until: float) -> list[Claim]:
-    """Return the claims of a period. The worker must have exited."""
-    with path.open() as lines:
-        claims = (Claim(*json.loads(line)) for line in lines)
-        return [claim for claim in claims if since <= claim.at < until]
+    """Return the claims of a period."""
+    # The worker may be writing the last line.
+    lines = path.read_text().split("\n")[:-1]
+    claims = (Claim(*json.loads(line)) for line in lines)
+    return [claim for claim in claims if since <= claim.at < until]
 
 
 def main() -> None:
@@ -42,7 +49,8 @@ def main() -> None:
             self: Measurements, queue: str, jobs: Sequence[ClaimedJob], seconds: float
         ) -> None:
             original(self, queue, jobs, seconds)
-            claim = Claim(monotonic(), seconds * 1000, [job.waited_ms for job in jobs])
+            waits = [job.waited_ms for job in jobs if job.claims == 1]
+            claim = Claim(monotonic(), seconds * 1000, waits)
             log.write(json.dumps(claim) + "\n")
 
         Measurements.note_claim = note

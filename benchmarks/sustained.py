@@ -1,114 +1,100 @@
-"""``sustained``: one worker under minutes of heavy load, with vacuum held back for a third."""
+"""``sustained``: the highest rates that one worker holds for 1,000 tenants, and their CPU cost."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import ExitStack
-from dataclasses import dataclass
-from itertools import cycle, islice
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from time import monotonic, sleep
-from typing import Any, Final
+from typing import Final
 
-from django.db import connection
+import psycopg
 
-from django_pgjobs import enqueue_many
-
-from .claim_log import read_claims
 from .context import Context
 from .database import our_database
-from .horizon import pin_horizon
-from .report import percentile
-from .usage import HAS_PROC, resident_megabytes
+from .paced_load import TENANTS, PacedLoad
+from .rate_search import CLAIM_GOAL_MS, Run, Search, has_fast_claims, is_held
 from .worker import worker
 
-RATE: Final = 5_000
-TENANTS: Final = 1_000
+#: The jobs per second that the design aims at. The search starts here.
+TARGET: Final = 5_000
 
-#: Jobs per transaction of the producer.
-_BATCH: Final = 250
+#: The most long runs of both searches together, which bounds the benchmark's time.
+_LONG_RUNS: Final = 5
 
-#: Whether vacuum is held back in each phase. All are equally long.
-_PHASES: Final = {"before": False, "vacuum held back": True, "after": False}
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Mark:
-    """The state between two phases. ``enqueued`` counts from the start of the run."""
-
-    at: float
-    enqueued: int
-    unfinished: int
-    table_mb: int
-    worker_mb: int | None
+_FAILED: Final = "SELECT FROM jobs_completed WHERE status <> 'completed' LIMIT 1"
 
 
 def run(context: Context) -> None:
-    """Measure, print and record throughput, claim times and waits, by phase and overall."""
-    seconds = context.seconds or context.pick(600, 60)
-    with our_database(context.server_url, "sustained"), TemporaryDirectory() as directory:
+    """Search, and then print and record every run, the two rates and the CPU time per job."""
+    with (
+        our_database(context.server_url, "sustained") as url,
+        psycopg.connect(url, autocommit=True) as connection,
+        TemporaryDirectory() as directory,
+    ):
         log = Path(directory) / "claims"
         with worker("--maintain", program=("-m", "benchmarks.claim_log", str(log))) as child:
-            marks = list(_produce(child.pid, seconds))
-        periods = [*zip(_PHASES, marks, marks[1:], strict=False), ("all", marks[0], marks[-1])]
-        for name, start, end in periods:
-            context.report.add("sustained", {"phase": name, **_row(log, start, end)})
-    context.report.print_table(
-        "sustained",
-        f"sustained: {RATE:,} jobs/s for {TENANTS:,} tenants, for {seconds} s",
-        list(context.report.results["sustained"][0]),
-    )
+            held, fast = _search(context, PacedLoad(connection, child, log))
+        assert not connection.execute(_FAILED).rowcount, "Jobs failed, so the results are invalid."
+    _print(context, "sustained_runs", "every run, in order")
+    _add_rate(context, "no growing backlog", held)
+    _add_rate(context, f"claim p99 < {CLAIM_GOAL_MS} ms", fast)
+    _print(context, "sustained", f"the highest confirmed rates, for {TENANTS:,} tenants")
+    if held:
+        _add_cpu(context, held)
+        title = f"CPU at {held.rate:,} jobs/s, and the cores that {TARGET:,} jobs/s would need"
+        _print(context, "sustained_cpu", title)
 
 
-def _produce(worker_pid: int, seconds: float) -> Iterator[_Mark]:
-    """Enqueue at the rate, and yield a mark at the start and after each phase."""
-    from .jobs import nothing  # noqa: PLC0415
-
-    nothing.enqueue().wait(120)
-    tenants = cycle(nothing.using(tenant=tenant) for tenant in range(1, TENANTS + 1))
-    began, enqueued = monotonic(), 0
-    yield _mark(worker_pid, enqueued)
-    for name, is_pinned in _PHASES.items():
-        print(f"  {name}", flush=True)
-        with ExitStack() as stack:
-            if is_pinned:
-                pin_horizon(stack)
-            until = monotonic() + seconds / len(_PHASES)
-            while monotonic() < until:
-                enqueued += len(enqueue_many(job.prepare() for job in islice(tenants, _BATCH)))
-                sleep(max(0, began + enqueued / RATE - monotonic()))
-            yield _mark(worker_pid, enqueued)
+def _search(context: Context, load: PacedLoad) -> tuple[Run | None, Run | None]:
+    """Return the fastest long run without a growing backlog, and the fastest with fast claims."""
+    long = context.seconds or context.pick(60, 4)
+    short = min(long, context.pick(6, 1.5))
+    # Discarded: it opens connections, and teaches the worker that the jobs are short.
+    load.run(TARGET // 5, short / 2)
+    search = Search(partial(_measure, context, load), first_rate=TARGET, short=short, long=long)
+    held = search.find(is_held, probes=6, confirmations=3, step=0.88)
+    left = _LONG_RUNS - len(search.confirmations)
+    fast = search.find(has_fast_claims, probes=4, confirmations=left, step=0.7)
+    # Fast claims imply a held rate.
+    held = max(filter(None, [held, fast]), key=lambda result: result.rate, default=None)
+    if held:
+        _measure(context, load, held.rate, long / 2, holds_back_vacuum=True)
+    return held, fast
 
 
-def _mark(worker_pid: int, enqueued: int) -> _Mark:
-    at = monotonic()
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT count(*), pg_total_relation_size('jobs_active') FROM jobs_active")
-        unfinished, size = cursor.fetchone()
-    return _Mark(
-        at=at,
-        enqueued=enqueued,
-        unfinished=unfinished,
-        table_mb=size // 2**20,
-        worker_mb=resident_megabytes(worker_pid) if HAS_PROC else None,
-    )
+def _measure(
+    context: Context,
+    load: PacedLoad,
+    rate: int,
+    seconds: float,
+    *,
+    holds_back_vacuum: bool = False,
+) -> Run:
+    result = load.run(rate, seconds, holds_back_vacuum=holds_back_vacuum)
+    vacuum = "held back" if holds_back_vacuum else "free"
+    print(f"  {rate:,} jobs/s for {seconds:g} s, vacuum {vacuum}: {result.verdict}", flush=True)
+    row = {"vacuum": vacuum, "jobs/s": rate, "seconds": f"{seconds:g}", "verdict": result.verdict}
+    context.report.add("sustained_runs", row | result.figures)
+    return result
 
 
-def _row(log: Path, start: _Mark, end: _Mark) -> dict[str, Any]:
-    claims = read_claims(log, since=start.at, until=end.at)
-    times = [claim.ms for claim in claims]
-    waits = [wait for claim in claims for wait in claim.waits_ms]
-    seconds, enqueued = end.at - start.at, end.enqueued - start.enqueued
-    return {
-        "enqueued/s": enqueued / seconds,
-        "finished/s": (enqueued + start.unfinished - end.unfinished) / seconds,
-        "unfinished": end.unfinished,
-        "jobs/claim": len(waits) / len(claims) if claims else None,
-        "claim p50 ms": percentile(times, 50),
-        "claim p99 ms": percentile(times, 99),
-        "wait p50 ms": percentile(waits, 50),
-        "wait p99 ms": percentile(waits, 99),
-        "table MB": end.table_mb,
-        "worker MB": end.worker_mb,
-    }
+def _add_rate(context: Context, goal: str, result: Run | None) -> None:
+    row = {"goal": goal, "jobs/s": result.rate if result else "none confirmed"}
+    context.report.add("sustained", row | (result.figures if result else {}))
+
+
+def _add_cpu(context: Context, result: Run) -> None:
+    costs = dict(result.cpu_us)
+    if {"worker", "server"} <= costs.keys():
+        costs["total"] = sum(costs.values())
+    else:
+        print("sustained: the CPU time is incomplete, it needs Linux and a server on this machine")
+    for process, microseconds in costs.items():
+        cores = microseconds * TARGET / 1e6
+        row = {"process": process, "µs per job": microseconds, "cores (derived)": cores}
+        context.report.add("sustained_cpu", row)
+
+
+def _print(context: Context, table: str, title: str) -> None:
+    columns = list(context.report.results[table][0])
+    context.report.print_table(table, f"sustained: {title}", columns)

@@ -16,6 +16,11 @@ def is_postgres(pid: int) -> bool:
     return HAS_PROC and Path(f"/proc/{pid}").exists() and _read(pid, "comm").startswith("post")
 
 
+def parent_of(pid: int) -> int:
+    """Return the ID of a process's parent."""
+    return int(_status(pid)[1])
+
+
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of all threads of a process, to a clock tick."""
     fields = _status(pid)
