@@ -15,41 +15,29 @@ import psycopg
 os.environ["DJANGO_SETTINGS_MODULE"] = "benchmarks.settings"
 
 from . import (
-    brokers,
     capacity,
-    caps,
     celery_tasks,
     enqueueing,
-    gates,
     handlers,
-    history,
     horizon,
     idle,
     listeners,
-    measurements,
     mixed,
-    network,
-    output,
-    raw,
     recommended,
     revisions,
     scaling,
-    startup,
     steady,
-    steps,
     sustained,
-    upgrade,
     worker,
 )
 from .context import Context
 from .database import server
 from .ordinary import cases as ordinary
 from .peers import comparing, memory
-from .peers.catalogue import PEERS
+from .peers.catalogue import PEERS, TASKS_DB
 from .report import Report
 
 BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
-    "raw": raw.run,
     "scaling": scaling.run,
     "horizon": horizon.run,
     "sustained": sustained.run,
@@ -58,28 +46,17 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "listeners": listeners.run,
     "worker": worker.run,
     "recommended": recommended.run,
-    "measurements": measurements.run,
-    "caps": caps.run,
-    "gates": gates.run,
     "handlers": handlers.run,
-    "history": history.run,
     "idle": idle.run,
     "steady": steady.run,
     "ordinary": ordinary.run,
     "mixed": mixed.run,
     "memory": memory.run,
-    "startup": startup.run,
-    "brokers": brokers.run,
     "celery": celery_tasks.run,
-    "steps": steps.run,
-    "sleepers": steps.run_sleepers,
-    "output": output.run,
-    "upgrade": upgrade.run,
     "revisions": revisions.run,
-    "network": network.run,
     "peers": comparing.run,
 }
-NAMES: Final = [peer.name for peer in PEERS]
+NAMES: Final = [peer.name for peer in (*PEERS, TASKS_DB)]
 
 
 def main() -> int:
@@ -117,13 +94,15 @@ def _parser() -> argparse.ArgumentParser:
         {*handlers.CASES, *mixed.CASES, *steady.CASES, *revisions.CASES, *ordinary.CASES}
     )
     parser.add_argument("--case", action="append", choices=cases, help="of a benchmark with cases")
-    parser.add_argument("--seconds", type=_positive, help="of a run of `steady` or `sustained`")
+    parser.add_argument(
+        "--seconds", type=_positive, help="of a run of `steady`, or a long run of `sustained`"
+    )
     parser.add_argument(
         "--top", type=_positive, metavar="N", help="statements that `steady` and `ordinary` list"
     )
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument("--peer-python", metavar="PATH", help="interpreter of the compared queues")
-    parser.add_argument("--revision", default="HEAD", help="for `revisions` and `ordinary`")
+    parser.add_argument("--revision", default="HEAD", help="for `revisions`")
     return parser
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-from contextlib import ExitStack
-from dataclasses import replace
 from time import monotonic, sleep
 from typing import Final
 
@@ -15,8 +13,6 @@ from django_pgjobs import enqueue_many
 
 from .context import Context
 from .database import our_database
-from .peers import comparing
-from .peers.catalogue import PEERS
 from .statements import StatementCounter
 from .usage import HAS_PROC, cpu_seconds
 from .worker import worker
@@ -27,8 +23,6 @@ _BACKENDS: Final = """
 SELECT pid FROM pg_stat_activity
 WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()
 """
-
-_PEERS: Final = ("pgqueuer", "procrastinate")
 
 _ROWS_READ: Final = """
 SELECT sum(seq_tup_read + coalesce(idx_tup_fetch, 0))::bigint FROM pg_stat_user_tables
@@ -47,7 +41,6 @@ def run(context: Context) -> None:
         print("idle: statements are left out, they are counted on the temporary server only")
         return
     _count_ours(context)
-    _count_peers(context)
     context.report.print_table(
         "idle_statements", "idle: per minute", ["worker", "statements", "rows read"]
     )
@@ -84,21 +77,6 @@ def _fill_waiting() -> None:
     enqueue_many(wait_for.prepare(job_id=parent.id) for parent in parents)
     with worker("--maintain", "--until-empty") as child:
         child.wait(300)
-
-
-def _count_peers(context: Context) -> None:
-    peers = [peer for peer in PEERS if peer.name in _PEERS and peer.name in context.peers]
-    with ExitStack() as stack:
-        for entry in comparing.set_up(stack, context, peers):
-            if entry.problem:
-                print(f"idle: {entry.peer.name} is left out: {entry.problem}")
-                continue
-            url = entry.program.url
-            with (
-                StatementCounter(url) as counter,
-                replace(entry.program, url=counter.url_for(url)).worker(),
-            ):
-                _count(context, entry.peer.name, counter, url)
 
 
 def _count(context: Context, name: str, counter: StatementCounter, url: str) -> None:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-from datetime import timedelta
-from functools import partial
-from time import monotonic, sleep
+from time import sleep
 
 from django.db import transaction
 from django.db.models.functions import Now
 
-from django_pgjobs import Cancel, JobContext, Limit, job
+from django_pgjobs import JobContext, Limit, job
 
 from .models import Order
-from .peers.adapters.driving import STEPS
 from .peers.probe import RUN_TIME, note_start
 
 
@@ -26,12 +22,6 @@ def nothing() -> None:
 @job(queue="async")
 async def nothing_async() -> None:
     """Do nothing, in the event loop."""
-
-
-@job
-def refuse() -> None:
-    """Finish unsuccessfully, without a traceback in the log."""
-    raise Cancel("As the benchmark wants.")
 
 
 @job
@@ -115,65 +105,6 @@ def save_order_limited(*, order_id: int) -> None:
 
 
 @job
-def query() -> None:
-    """Run one query."""
-    Order.objects.exists()
-
-
-@job(atomic=True)
-def query_atomic() -> None:
-    """Run one query in the transaction that completes the job."""
-    Order.objects.exists()
-
-
-@job(at_a_time=1)
-def nothing_limited() -> None:
-    """Do nothing, one job at a time."""
-
-
-@job(limits=[Limit("wide", at_a_time=1_000)])
-def limited() -> None:
-    """Do nothing, within a limit that is never full."""
-
-
-@job(limits=[Limit("keyed", at_a_time=10, by="key")])
-def limited_by_key(*, key: int) -> None:
-    """Do nothing, within the limit of a key.
-
-    Args:
-        key: any.
-    """
-
-
-@job(at_a_time=1)
-def hold_limit(context: JobContext) -> None:
-    """Occupy a limit until the worker stops."""
-    hold.definition.function(context)
-
-
-@job
-def workflow(context: JobContext, *, is_atomic: bool) -> None:
-    """Run steps that return a number."""
-    for number in range(STEPS):
-        context.step(f"step {number}", partial(int, number), atomic=is_atomic)
-
-
-@job
-def sleeper(context: JobContext) -> None:
-    """Run a step, then sleep until after the benchmark."""
-    context.step("step", int)
-    context.sleep("sleep", timedelta(days=30))
-
-
-@job
 def wait_for(context: JobContext, job_id: int) -> None:
     """Stay suspended until another job has finished."""
     context.wait_for_job("other", job_id)
-
-
-@job(queue="async")
-async def speak(context: JobContext, *, seconds: int) -> None:
-    """Write a line with the time, 20 times a second."""
-    for _ in range(20 * seconds):
-        context.write(f"{monotonic():.3f}\n")
-        await asyncio.sleep(0.05)

@@ -61,7 +61,7 @@ def run(context: Context) -> None:
     """Measure, print and record the ratios."""
     cases = context.cases_of(CASES)
     with ExitStack() as stack:
-        old = stack.enter_context(checked_out(context.revision, "stopwatch.py"))
+        old = stack.enter_context(_checked_out(context.revision))
         sides = {
             name: Side(stack, checkout, stack.enter_context(database(context.server_url, name)))
             for name, checkout in (("old", old), ("new", CHECKOUT))
@@ -146,24 +146,13 @@ def _row(what: str, figures: Mapping[str, Sequence[float]]) -> dict[str, Any]:
 
 
 @contextmanager
-def checked_out(revision: str, *replaced: str) -> Iterator[Path]:
-    """Yield a folder with the files of a revision.
-
-    Args:
-        revision: any that git knows.
-        replaced: files and folders of ``benchmarks`` to take from the working tree instead.
-    """
+def _checked_out(revision: str) -> Iterator[Path]:
+    """Yield a folder with the files of a revision, and the working tree's stopwatch."""
     with TemporaryDirectory() as directory:
         folder = Path(directory)
         archive = folder / "revision.zip"
         command = ["git", "archive", "--output", str(archive), revision]
         subprocess.run(command, cwd=CHECKOUT, check=True)
         shutil.unpack_archive(archive, folder)
-        for name in replaced:
-            source = CHECKOUT / "benchmarks" / name
-            target = folder / "benchmarks" / name
-            if source.is_dir():
-                shutil.copytree(source, target, dirs_exist_ok=True)
-            else:
-                shutil.copy(source, target)
+        shutil.copy(CHECKOUT / "benchmarks" / "stopwatch.py", folder / "benchmarks")
         yield folder

@@ -19,7 +19,6 @@ DATABASES = {
 DATABASES["default"]["CONN_MAX_AGE"] = env.json("BENCHMARK_CONN_MAX_AGE", default=None)
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
-ROOT_URLCONF = "benchmarks.urls"
 
 PGJOBS = env.json("BENCHMARK_PGJOBS", default={})
 if not env.bool("BENCHMARK_BARE", default=False):

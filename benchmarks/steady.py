@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 from random import Random
 from statistics import median
 from time import monotonic, sleep
@@ -22,7 +20,7 @@ from tools.postgres import PostgresServer
 from .context import Context
 from .database import SETTINGS
 from .peers import comparing
-from .peers.catalogue import STEADY_CELERY, STEADY_PEERS
+from .peers.catalogue import STEADY_PEERS
 from .peers.environments import Unavailable
 from .peers.probe import read_waits
 from .peers.program import Program
@@ -45,7 +43,6 @@ CASES: Final = {
     "light": Load(workers=2, rate=5, has_peers=True),
     "pooler": Load(workers=2, rate=5, has_pooler=True),
     "fleet": Load(workers=20, rate=50, has_peers=True),
-    "celery": Load(workers=1, rate=2),
 }
 
 _SETTINGS: Final = SETTINGS | {
@@ -108,9 +105,6 @@ def _run_case(context: Context, case: str, entry: comparing.Entry) -> None:
         if load.has_pooler:
             pooler = stack.enter_context(PgBouncer(program.url).running())
             program = replace(program, url=pooler.url(observer.info.dbname))
-        if case == "celery":
-            # Celery is installed in the development environment only.
-            program = replace(program, peer=STEADY_CELERY, interpreter=Path(sys.executable))
         row, statements = _measure(program, observer, load, context.seconds or context.pick(20, 3))
     context.report.add("steady", {"queue": entry.peer.name, "case": case, **row})
     if context.top:

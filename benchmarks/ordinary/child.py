@@ -1,4 +1,4 @@
-"""Child process of ``ordinary``, in the checkout that is measured.
+"""Child process of ``ordinary``.
 
     python -m benchmarks.ordinary.child migrate|age|serve
 
@@ -17,7 +17,7 @@ from django.core.management import call_command
 from django.db import connection
 
 from ..database import make_partitions
-from ..history import add_days
+from .history import add_days
 
 #: The default retention period, including today.
 _DAYS: Final = 90

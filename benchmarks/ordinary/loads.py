@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import signal
 from dataclasses import dataclass
 from time import perf_counter
 from typing import Any, Final
 
 from ..processes import wait_until
-from ..rows import analyze
 from ..statement_stats import read_statements, reset_statements
 from ..usage import exact_seconds, tree_seconds
 from .sites import Site
@@ -18,10 +16,6 @@ _WARM_REQUESTS: Final = 6
 
 #: Jobs of the smallest burst: two for each thread.
 SMALL_BURST: Final = 20
-
-#: Jobs per second of an overload, and the backlog that keeps a faster machine overloaded too.
-_OVERLOAD_RATE: Final = 6_000
-_OVERLOAD_BACKLOG: Final = 20_000
 
 _NEWEST: Final = "SELECT FROM jobs_active ORDER BY id DESC LIMIT 1"
 
@@ -124,27 +118,3 @@ def _server_seconds(site: Site) -> float:
     # The whole server, because a handler's backend may exit before the turn ends.
     observer = exact_seconds(site.observer.info.backend_pid)
     return tree_seconds(site.source.server_pid) - observer
-
-
-class Overload:
-    """A backlog for 1,000 tenants that keeps being added to. The worker runs only in its turns."""
-
-    def __init__(self, site: Site) -> None:
-        self._site = site
-        run_burst(site, "plain", SMALL_BURST)
-        site.worker.send_signal(signal.SIGSTOP)
-        self._finished = site.count("jobs_completed")
-
-    def __call__(self) -> float:
-        """Return the jobs per second that finish during one second of enqueues."""
-        site = self._site
-        site.call("stream", _OVERLOAD_BACKLOG - site.count("jobs_active"), 0)
-        analyze(site.observer)
-        began = perf_counter()
-        site.worker.send_signal(signal.SIGCONT)
-        site.call("stream", _OVERLOAD_RATE, 1)
-        site.worker.send_signal(signal.SIGSTOP)
-        seconds = perf_counter() - began
-        before = self._finished
-        self._finished = site.count("jobs_completed")
-        return max(1, self._finished - before) / seconds

@@ -8,14 +8,13 @@ import subprocess
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
 from secrets import token_hex
 from tempfile import TemporaryFile
 
 import psycopg
 
 from ..database import create_database
-from ..processes import ask, python, running
+from ..processes import CHECKOUT, ask, python, running
 from ..statement_stats import track_statements
 
 _CHILD = python("-m", "benchmarks.ordinary.child")
@@ -23,28 +22,26 @@ _CHILD = python("-m", "benchmarks.ordinary.child")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Template:
-    """A checkout, and the URLs of its databases without and with 90 days of history."""
+    """The server, and the URLs of the site's databases without and with 90 days of history."""
 
-    checkout: Path
     server_url: str
     server_pid: int
     day_one_url: str
     aged_url: str
 
 
-def build_template(checkout: Path, server_url: str, server_pid: int) -> Template:
-    """Build a checkout's databases once, because copying them is much faster."""
+def build_template(server_url: str, server_pid: int) -> Template:
+    """Build the databases once, because copying them is much faster."""
 
     def run_child(command: str, url: str) -> None:
         variables = os.environ | _variables(url)
-        subprocess.run([*_CHILD, command], cwd=checkout, env=variables, check=True)
+        subprocess.run([*_CHILD, command], cwd=CHECKOUT, env=variables, check=True)
 
     day_one_url = _new_database(server_url)
     run_child("migrate", day_one_url)
     aged_url = _new_database(server_url, day_one_url)
     run_child("age", aged_url)
     return Template(
-        checkout=checkout,
         server_url=server_url,
         server_pid=server_pid,
         day_one_url=day_one_url,
@@ -70,12 +67,7 @@ class Site:
         self._variables = _variables(url)
         self.observer = stack.enter_context(psycopg.connect(url, autocommit=True))
         track_statements(self.observer)
-        web = running(
-            [*_CHILD, "serve"],
-            environment=self._variables,
-            output=subprocess.PIPE,
-            checkout=source.checkout,
-        )
+        web = running([*_CHILD, "serve"], environment=self._variables, output=subprocess.PIPE)
         self.web = stack.enter_context(web)
 
     def start_worker(
@@ -99,7 +91,7 @@ class Site:
         }
         log = self._stack.enter_context(TemporaryFile("w")) if logs_jobs else None  # noqa: SIM115
         command = [*prefix, *python("-m", "django", "pgjobs_worker", *options)]
-        worker = running(command, environment=variables, output=log, checkout=self.source.checkout)
+        worker = running(command, environment=variables, output=log)
         self.worker = self._stack.enter_context(worker)
 
     def call(self, method: str, *arguments: object) -> int:

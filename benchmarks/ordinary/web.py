@@ -1,4 +1,4 @@
-"""What the site's web process does. Older checkouts run this file too, so it uses public names."""
+"""What the site's web process does."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from contextlib import ExitStack
 from functools import cached_property
 from http import HTTPStatus
 from itertools import count, islice
-from time import monotonic, sleep
 from typing import Any, Final
 
 from django.contrib.auth.models import Group
@@ -18,11 +17,6 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.views import progress_url
 
 from . import jobs, process_jobs
-
-_TENANTS: Final = 1_000
-
-#: Jobs per transaction of a stream.
-_AT_ONCE: Final = 250
 
 #: Options of a job's declaration or handler.
 _DECLARED: Final[Mapping[str, Any]] = {
@@ -67,7 +61,6 @@ class Web:
         self._numbers = count()
         self._client = Client()
         self._staged = ExitStack()
-        self._tenants = [jobs.plain.using(tenant=number + 1) for number in range(_TENANTS)]
 
     def connect(self) -> int:
         """Open a new connection and run a query, as a request does. Return the backend's ID."""
@@ -95,14 +88,6 @@ class Web:
     def commit(self) -> None:
         """Commit the staged jobs."""
         self._staged.close()
-
-    def stream(self, size: int, seconds: float) -> None:
-        """Enqueue jobs for all tenants, evenly over ``seconds``."""
-        began = monotonic()
-        for sent in range(0, size, _AT_ONCE):
-            sleep(max(0, began + seconds * sent / size - monotonic()))
-            numbers = islice(self._numbers, _AT_ONCE)
-            enqueue_many(self._tenants[number % _TENANTS].prepare(number) for number in numbers)
 
     @transaction.atomic
     def _write(self, name: str, number: int) -> None:

@@ -18,7 +18,6 @@ class Peer:
         left: SQL that counts the jobs not yet finished.
         settings: description of those that differ from its defaults.
         variables: environment variables for these settings.
-        jobs: the backlog in ``steps``.
         extras: packages that its jobs need. They get it an environment of its own.
     """
 
@@ -28,7 +27,6 @@ class Peer:
     left: str
     settings: str
     variables: Mapping[str, str] = field(default_factory=dict)
-    jobs: int = 20_000
     extras: tuple[str, ...] = ()
 
     @property
@@ -86,51 +84,15 @@ PEERS: Final = (
         left="SELECT count(*) FROM pgqueuer",
         settings="async jobs, batch 500, asyncpg, uvloop, LISTEN",
     ),
-    Peer(
-        name="oban",
-        adapter="oban",
-        requirements=("oban",),
-        left="SELECT count(*) FROM oban_jobs WHERE state <> 'completed'",
-        settings="async jobs, limit 100, pool of 20, uvloop, LISTEN",
-    ),
-    Peer(
-        name="chancy",
-        adapter="chancy",
-        requirements=("chancy", "psycopg[binary]"),
-        left="SELECT count(*) FROM chancy_jobs WHERE state IN ('pending', 'running')",
-        settings="async jobs, concurrency 100, eager polling, LISTEN",
-    ),
-    Peer(
-        name="awa-pg",
-        adapter="awa",
-        requirements=("awa-pg", "psycopg[binary]", "uvloop"),
-        left="SELECT (SELECT count(*) FROM awa.ready_entries) "
-        "- (SELECT coalesce(sum(completed_count), 0) FROM awa.receipt_completion_batches)",
-        settings="async jobs, 4096 at a time, batch 512, completions of 2048, uvloop, LISTEN",
-        variables={"AWA_COMPLETION_SHARDS": "1", "AWA_COMPLETION_BATCH_SIZE": "2048"},
-    ),
-    Peer(
-        name="django-tasks-db",
-        adapter="django_tasks",
-        requirements=("django-tasks-db", "django>=6", "psycopg[binary]"),
-        left="SELECT count(*) FROM django_tasks_database_dbtaskresult "
-        "WHERE status IN ('READY', 'RUNNING')",
-        settings="sync jobs, one at a time (it has no more), interval 0.1 s",
-    ),
-    Peer(
-        name="django-ox",
-        adapter="django_tasks",
-        requirements=("django-ox", "django>=6", "psycopg[binary]"),
-        left="SELECT count(*) FROM django_ox_oxtask WHERE status IN ('READY', 'RUNNING')",
-        settings="sync jobs, 4 threads, interval 0.1 s",
-    ),
-    Peer(
-        name="dj-queue",
-        adapter="django_tasks",
-        requirements=("dj-queue", "django>=6", "psycopg[binary]"),
-        left="SELECT count(*) FROM dj_queue_jobs WHERE finished_at IS NULL",
-        settings="sync jobs, 8 threads, interval 0.1 s, LISTEN",
-    ),
+)
+
+#: Only in the ``memory`` benchmark.
+TASKS_DB: Final = Peer(
+    name="django-tasks-db",
+    adapter="photos",
+    requirements=("django-tasks-db", "django>=6", "psycopg[binary]"),
+    left="",
+    settings="defaults",
 )
 
 _STEADY: Final = {
@@ -141,38 +103,5 @@ _STEADY: Final = {
 
 #: For the ``steady`` benchmark. Ours comes first.
 STEADY_PEERS: Final = tuple(
-    replace(peer, settings="defaults", variables=_STEADY)
-    for peer in (*OURS, *PEERS)
-    if peer.name in {"django-pgjobs", "pgqueuer", "procrastinate"}
-)
-STEADY_CELERY: Final = replace(
-    STEADY_PEERS[0],
-    adapter="pgjobs_celery",
-    variables=_STEADY | {"BENCHMARK_RUN_TIME": "0.1", "C_FORCE_ROOT": "1"},
-)
-
-_STEPS: Final = replace(OURS[0], adapter="pgjobs_steps")
-_ABSURD: Final = Peer(
-    name="absurd-sdk",
-    adapter="absurd_steps",
-    requirements=("absurd-sdk", "django-absurd"),
-    left="SELECT count(*) FROM absurd.t_default WHERE state <> 'completed'",
-    settings="10 threads that share one client",
-    jobs=16_000,
-)
-
-#: For the ``steps`` benchmark, in which a job is a workflow. Ratios are to the first.
-WORKFLOW_PEERS: Final = (
-    _STEPS,
-    replace(_STEPS, settings="the same, atomic steps", variables={"BENCHMARK_ATOMIC": "1"}),
-    Peer(
-        name="dbos",
-        adapter="dbos_steps",
-        requirements=("dbos",),
-        left="SELECT count(*) FROM dbos.workflow_status WHERE status <> 'SUCCESS'",
-        settings="20 threads, pool of 20, polling every 20 ms",
-        jobs=4_000,
-    ),
-    _ABSURD,
-    replace(_ABSURD, settings="10 clients, batch 10", variables={"BENCHMARK_CLIENTS": "1"}),
+    replace(peer, settings="defaults", variables=_STEADY) for peer in (OURS[0], *PEERS)
 )

@@ -10,7 +10,7 @@ from typing import Any, Final
 from ..context import Context
 from ..processes import wait_until
 from ..usage import HAS_PROC, peak_megabytes, resident_megabytes
-from .catalogue import OURS, PEERS, Peer
+from .catalogue import OURS, PEERS, TASKS_DB, Peer
 from .comparing import set_up, working
 from .program import Program
 
@@ -23,7 +23,7 @@ _COLUMNS: Final = ("queue", "settings", "idle MB", "peak MB", "later MB", "photo
 
 
 def _variant(package: str, settings: str, **variables: str) -> Peer:
-    (peer,) = [peer for peer in (*OURS, *PEERS) if peer.name == package]
+    (peer,) = [peer for peer in (*OURS, *PEERS, TASKS_DB) if peer.name == package]
     return replace(
         peer,
         name=f"{package}, {settings}",

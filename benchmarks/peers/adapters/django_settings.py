@@ -1,10 +1,9 @@
-"""Settings for the backends of ``django.tasks``; ``BENCHMARK_PEER`` selects one."""
+"""Django settings of the other queues; ``BENCHMARK_PEER`` selects one."""
 
 from __future__ import annotations
 
 import logging
 import os
-from typing import Any
 from urllib.parse import urlsplit
 
 # Every queue logs at WARNING. LOGGING is not enough: a worker command may set its own level.
@@ -28,26 +27,6 @@ DATABASES = {
 }
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 
-BACKENDS: dict[str, dict[str, Any]] = {
-    "django-tasks-db": {
-        "app": "django_tasks_db",
-        "task": {"BACKEND": "django_tasks_db.DatabaseBackend"},
-    },
-    "django-ox": {"app": "django_ox", "task": {"BACKEND": "django_ox.backend.OxBackend"}},
-    "dj-queue": {
-        "app": "dj_queue",
-        "task": {
-            "BACKEND": "dj_queue.backend.DjQueueBackend",
-            "QUEUES": [],
-            "OPTIONS": {
-                "mode": "async",
-                "workers": [
-                    {"queues": "*", "threads": 8, "polling_interval": 0.1},
-                ],
-            },
-        },
-    },
-}
-if peer in BACKENDS:
-    INSTALLED_APPS = [BACKENDS[peer]["app"]]
-    TASKS = {"default": BACKENDS[peer]["task"]}
+if peer == "django-tasks-db":
+    INSTALLED_APPS = ["django_tasks_db"]
+    TASKS = {"default": {"BACKEND": "django_tasks_db.DatabaseBackend"}}

@@ -18,15 +18,11 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
 #: Jobs per transaction of a bulk enqueue.
 BATCH = 1_000
-
-#: The number of steps in a workflow.
-STEPS = 5
 
 #: Run as a typical site does, instead of with settings for throughput.
 IS_STEADY = "BENCHMARK_STEADY" in os.environ
@@ -97,15 +93,6 @@ def drive(adapter: Adapter) -> None:
             for line in sys.stdin:
                 request = _stamp if line.strip() == "stamp" else _single
                 print(request(adapter), flush=True)
-
-
-def drive_workflows(fill: Callable[[int], None], work: Callable[[], None]) -> None:
-    """Run ``fill COUNT``, which also creates the tables, or ``work``."""
-    match sys.argv[1:]:
-        case ["fill", count]:
-            fill(int(count))
-        case ["work"]:
-            work()
 
 
 async def drive_async(adapter: AsyncAdapter) -> None:
