@@ -22,6 +22,7 @@ from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from contextvars import Context
 from datetime import timedelta
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from pathlib import Path
 from types import FrameType
 from typing import Any, Final
@@ -39,6 +40,14 @@ running_aside: Final[set[Future[None]]] = set()
 
 #: The loops that must make progress for the process to pass its liveness probe.
 vital_loops: Final[list[StallDetector]] = []
+
+#: Whether this build of Python can run without the GIL. An import may still turn that on.
+IS_FREE_THREADED: Final = "t" in getattr(sys, "abiflags", "")
+
+#: How often to read a running thread's stack, to get all of it.
+_LOOKS_AT_MOST: Final = 100
+
+_RESUMABLE: Final = CO_GENERATOR | CO_COROUTINE | CO_ASYNC_GENERATOR
 
 _pausing_gc: Final = threading.RLock()
 
@@ -143,6 +152,9 @@ def reading_frames() -> Iterator[None]:
 
     Python 3.11 may collect garbage as it creates these objects. A finalizer then lets the other
     thread return from the call, and Python reads freed memory, or deadlocks.
+
+    Free-threaded Python has no way to keep the other thread from returning, so a small risk
+    remains there. Look at a handler only to interrupt or inspect it, never for every job.
     """
     with _pausing_gc:
         pauses = sys.version_info < (3, 12) and gc.isenabled()
@@ -157,8 +169,14 @@ def reading_frames() -> Iterator[None]:
 
 def frames_of_thread(ident: int | None) -> list[FrameType]:
     """Return a thread's frames, innermost first. There are none if it is not running."""
-    with reading_frames():
-        return list(_outward(sys._current_frames().get(ident or 0)))
+    frames: list[FrameType] = []
+    for _ in range(_LOOKS_AT_MOST):
+        with reading_frames():
+            frames = list(_outward(sys._current_frames().get(ident or 0)))
+        # A generator or coroutine that has yielded meanwhile no longer leads to its caller.
+        if not (frames and frames[-1].f_code.co_flags & _RESUMABLE):
+            break
+    return frames
 
 
 def _outward(frame: FrameType | None) -> Iterator[FrameType]:

@@ -87,7 +87,7 @@ interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
 @dataclass(frozen=True, slots=True)
 class Interrupt:
-    """An exception for a thread. ``is_wanted`` is called, and the exception set, with ``lock``."""
+    """An exception for a thread. The sender holds ``lock`` from ``is_wanted`` until it is set."""
 
     thread_id: int
     kind: type[BaseException]
@@ -95,6 +95,9 @@ class Interrupt:
     is_wanted: Callable[[], bool]
     since: float = field(default_factory=monotonic)
     _seen_at: set[tuple[CodeType, int]] = field(default_factory=set, init=False)
+    # Decides whether the sender or the thread raises it. Without the GIL, the sender's exception
+    # can arrive just as the thread takes this lock, which then stays held. So it isn't ``lock``.
+    _turn: threading.Lock = field(default_factory=threading.Lock, init=False)
 
     def send(self) -> None:
         """Wait until the exception is raised, or no longer wanted."""
@@ -106,7 +109,7 @@ class Interrupt:
         trap = Trap(self.thread_id, self._spring)
         try:
             while True:
-                with self.lock:
+                with self.lock, self._turn:
                     if _waiting.get(self.thread_id) is not self:
                         return
                     if self._try(trap):
@@ -128,7 +131,7 @@ class Interrupt:
     @uninterruptible
     def raise_here(self) -> None:
         """Raise the exception in its own thread, unless it has been sent meanwhile."""
-        with self.lock:
+        with self._turn:
             if _waiting.pop(self.thread_id, None) and self.is_wanted():
                 raise self.kind
 
@@ -142,10 +145,9 @@ class Interrupt:
             return True
         if not (_is_allowed(frames) and self._prepare(frames, position, trap)):
             return False
-        # The thread may have run meanwhile. It can't between reading f_lasti and the call.
-        if not _HAS_GIL or (
-            frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position
-        ):
+        # The thread may have run meanwhile. Between reading f_lasti and the call, the GIL keeps it
+        # from that, or else the trap stops it in raise_here().
+        if frames_of_thread(self.thread_id) == frames and frames[0].f_lasti == position:
             _set_async_exception(target, kind)
             if sys.version_info < (3, 12):
                 # Until some thread receives an exception, each one that coverage.py or a debugger
@@ -159,7 +161,7 @@ class Interrupt:
 
     def _prepare(self, frames: list[FrameType], position: int, trap: Trap) -> bool:
         """Set the trap if it is needed. Return whether to send the exception from here."""
-        # Without the GIL, the thread could get it in raise_here(), and keep the lock.
+        # Without the GIL, the thread may have left a safe point when the exception arrives.
         if _HAS_GIL and can_receive(frames[0], position) and not is_cleaning_up(frames[1:]):
             if ARRIVES_LATE:
                 trap.set(frames[:1])

@@ -177,6 +177,36 @@ def test_without_the_gil_a_handler_raises_its_own_timeout(patient, monkeypatch):
     assert Handler(guarded("while True:\n    x = abs(x)")).interrupt(JobTimeout) == []
 
 
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs a trap")
+def test_without_the_gil_a_call_that_returns_as_it_is_interrupted_leaves_the_lock_free(
+    impatient, monkeypatch
+):
+    handler = Handler("blocked.acquire()\nwhile True:\n    x = abs(x)")
+    blocked, lock, thread = threading.Lock(), threading.Lock(), handler.thread
+    handler.names["blocked"] = blocked
+    set_exception = interrupts._set_async_exception
+
+    def is_in(function):
+        return frames_of_thread(thread.ident)[0].f_code.co_name == function
+
+    def set_late(*args):
+        blocked.release()
+        wait_until(lambda: is_in("raise_here"), "the handler has reached its trap")
+        set_exception(*args)
+
+    monkeypatch.setattr(interrupts, "_HAS_GIL", False)
+    monkeypatch.setattr(interrupts, "_set_async_exception", set_late)
+    blocked.acquire()
+    thread.start()
+    assert handler.started.wait(PATIENCE)
+    wait_until(lambda: is_in("handler"), "the handler waits")
+    interrupts.Interrupt(thread.ident, JobTimeout, lock, thread.is_alive).send()
+    thread.join(PATIENCE)
+
+    assert handler.ended_with is JobTimeout
+    assert not lock.locked()
+
+
 TRACED = """
 import sys, threading, django
 django.setup()
