@@ -4,11 +4,14 @@ While this code runs, every other thread stands where it gave up the GIL. One th
 C code without the GIL, is in the middle of a call. One that stands at the end of a loop or the
 start of a function was preempted: it had kept another thread waiting for a whole switch interval.
 A thread's CPU time could not tell Python code from such C code.
+
+Free-threaded Python has no such contention, until an import turns the GIL on. That is logged too.
 """
 
 from __future__ import annotations
 
 import logging
+import re
 import sys
 from collections import deque
 from collections.abc import Mapping
@@ -21,7 +24,7 @@ from ..attempts import Attempt
 from ..run.handler_call import call
 from ..run.outcomes.reporting import log_aside
 from ..run.stacks import is_inside
-from ..watchdog import reading_frames
+from ..watchdog import IS_FREE_THREADED, reading_frames
 
 #: The instructions at which a thread gives up the GIL only if it has to.
 _PREEMPTIONS: Final = frozenset(
@@ -40,6 +43,19 @@ _MESSAGE: Final = (
     'Run it in the process pool, with @job(pool="processes") or pgjobs_worker --pool processes.'
 )
 
+#: Free-threaded Python also turns the GIL on while it loads any C extension, which can take a few
+#: seconds. After this many checks in a row, it is on for good.
+_TURNED_ON_AFTER: Final = 5
+
+_TURNED_ON_MESSAGE: Final = (
+    "An import has turned the GIL on, so this worker's threads share one CPU. Install a version "
+    "of that C extension for free-threaded Python, or serve its jobs with another worker. "
+    "module=%s"
+)
+
+#: In Python's own warning.
+_MODULE: Final = re.compile(r"\(GIL\) has been enabled to load module '(.+?)'")
+
 
 class GilWatch:
     """Samples the threads of handlers, and warns once for each job name."""
@@ -47,18 +63,41 @@ class GilWatch:
     def __init__(self) -> None:
         self._recent: deque[set[str]] = deque(maxlen=_RECENT_CHECKS)
         self._named: set[str] = set()
+        self._checks_with_gil = 0
 
     def check(self, running: Mapping[int, Attempt]) -> None:
         """Take one sample of these attempts, which are given by thread."""
+        self._check_turned_on()
         self._recent.append(names := _find_preempted(running))
         for name in names - self._named:
             if sum(name in seen for seen in self._recent) >= _SIGHTINGS:
                 self._named.add(name)
                 log_aside(logging.WARNING, _MESSAGE, name)
 
+    def _check_turned_on(self) -> None:
+        # PYTHON_GIL=1 sets the flag.
+        if not IS_FREE_THREADED or getattr(sys.flags, "gil", None):
+            return
+        self._checks_with_gil = self._checks_with_gil + 1 if _is_gil_on() else 0
+        if self._checks_with_gil == _TURNED_ON_AFTER:
+            log_aside(logging.WARNING, _TURNED_ON_MESSAGE, _find_module_needing_gil())
+
+
+def _is_gil_on() -> bool:
+    return bool(getattr(sys, "_is_gil_enabled", lambda: True)())
+
+
+def _find_module_needing_gil() -> str:
+    """Read the name from the warnings that Python remembers: the import may precede the worker."""
+    shown = getattr(sys.modules.get("importlib._bootstrap"), "__warningregistry__", {})
+    for key in shown.copy():
+        if isinstance(key, tuple) and (found := _MODULE.search(key[0])):
+            return found[1]
+    return "unknown"
+
 
 def _find_preempted(running: Mapping[int, Attempt]) -> set[str]:
-    if not running or not getattr(sys, "_is_gil_enabled", lambda: True)():
+    if not running or not _is_gil_on():
         return set()
     now = perf_counter()
     with reading_frames():

@@ -66,6 +66,7 @@ from .connections.cleanup import clean_connections, refresh_connections
 from .connections.other_threads import note_job
 from .executors import track_calls
 from .handler_call import acall, call
+from .handler_threads import keep_context_from_threads
 from .outcomes.end_attempt import asend_signals, decide, decide_own, end, send_signals, success
 from .outcomes.failures import classify, for_newer_code
 from .outcomes.reporting import asend, send, sentry_scope
@@ -113,6 +114,7 @@ class _Driver:
     def __post_init__(self) -> None:
         track_programs()
         track_calls()
+        keep_context_from_threads()
         _track_commit_hooks()
         if has_exact_outcomes():
             track_rollbacks()
