@@ -13,9 +13,16 @@ groups:
           summary: Job metrics are missing. The database is not responding, or the metrics are not being scraped.
 
       - alert: JobsWaitTooLong
+        # This rule and the next are silent if the health check, which knows deliberate holds, has no problem with the
+        # queue. The kinds in the last line stand for the queues that they delay.
         expr: >
           pgjobs_queue_oldest_pending_seconds > pgjobs_queue_target_seconds
           and pgjobs_queue_paused == 0
+          unless on (job, shard, queue) (
+            pgjobs_queue_paused
+            unless on (job, shard, queue) label_replace(pgjobs_problem{kind=~"late_queue|unserved_queue"}, "queue", "$1", "name", "(.+)")
+            unless on (job, shard) pgjobs_problem{kind=~"no_workers|long_running|read_only|standby"}
+          )
         for: 1m
         labels:
           severity: page
@@ -26,6 +33,7 @@ groups:
         expr: >
           pgjobs_queue_oldest_pending_seconds > pgjobs_queue_target_seconds
           and pgjobs_queue_paused == 1
+          and on (job, shard, queue) label_replace(pgjobs_problem{kind="paused_queue"}, "queue", "$1", "name", "(.+)")
         labels:
           severity: page
         annotations:

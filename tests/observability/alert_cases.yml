@@ -31,6 +31,8 @@ tests:
         values: 600x30
       - series: pgjobs_queue_paused{queue="email"}
         values: 1x30
+      - series: pgjobs_problem{kind="paused_queue", name="email"}
+        values: _x11 1x19
     alert_rule_test:
       - {eval_time: 5m, alertname: JobsDie, exp_alerts: []}
       - eval_time: 25m
@@ -46,6 +48,30 @@ tests:
           - exp_labels: {severity: page, queue: email}
             exp_annotations:
               summary: Queue email is paused, and its oldest job has been waiting for 15m 0s.
+  - name: two deliberate holds, then a late queue, then a read-only database
+    interval: 1m
+    input_series:
+      - {series: 'pgjobs_queue_oldest_pending_seconds{queue="email"}', values: 900x40}
+      - {series: 'pgjobs_queue_target_seconds{queue="email"}', values: 600x40}
+      - {series: 'pgjobs_queue_paused{queue="email"}', values: 1x40}
+      - {series: 'pgjobs_queue_oldest_pending_seconds{queue="crm"}', values: 900x40}
+      - {series: 'pgjobs_queue_target_seconds{queue="crm"}', values: 600x40}
+      - {series: 'pgjobs_queue_paused{queue="crm"}', values: 0x40}
+      - {series: 'pgjobs_problem{kind="dead_jobs", name="f7"}', values: 1x40}
+      - {series: 'pgjobs_problem{kind="late_queue", name="images"}', values: 1x40}
+      - {series: 'pgjobs_problem{kind="late_queue", name="crm"}', values: _x10 1x9 stale}
+      - {series: 'pgjobs_problem{kind="read_only"}', values: _x30 1x10}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: PausedQueueForgotten, exp_alerts: []}
+      - {eval_time: 5m, alertname: JobsWaitTooLong, exp_alerts: []}
+      - eval_time: 15m
+        alertname: JobsWaitTooLong
+        exp_alerts: &late
+          - exp_labels: {severity: page, queue: crm}
+            exp_annotations:
+              summary: The oldest job in queue crm has been waiting for 15m 0s.
+      - {eval_time: 25m, alertname: JobsWaitTooLong, exp_alerts: []}
+      - {eval_time: 35m, alertname: JobsWaitTooLong, exp_alerts: *late}
   - name: a failed scrape is not a dead job
     interval: 1m
     input_series:
