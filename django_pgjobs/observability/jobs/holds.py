@@ -72,7 +72,8 @@ def behind_others(hold: Hold, job: ActiveJob) -> Hold:
         return hold
     order = _(
         "The jobs ahead of it go first, which adds to its wait. At a limit, priority decides the "
-        "order, whatever the queue. Its priority is %(priority)d; a higher one moves it ahead."
+        "order within one tenant, whatever the queue. Its priority is %(priority)d; a higher one "
+        "moves it ahead."
     ) % {"priority": job.priority}
     reason = _blocked_by_limit(job, gate) if hold.is_over else hold.reason
     return replace(hold, reason=reason, details=f"{hold.details} {order}".lstrip())

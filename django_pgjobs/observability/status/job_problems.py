@@ -293,7 +293,7 @@ def unchecked_dead_jobs_problem() -> Problem:
     """Warn that customers' dead webhooks are so many that they may hide other dead jobs."""
     text = _("At least %(jobs)s jobs have died in the last day, too many to check them all.")
     advice = _(
-        "Most are webhooks to customers. Redrive or purge those, so that they hide no others."
+        "Most are webhooks to customers. Redrive or delete those, so that they hide no others."
     )
     return describe(
         text % {"jobs": grouped(DEAD_EXAMINED)},
@@ -308,7 +308,7 @@ def _advice_on_dead_jobs(jobs: DeadJobs) -> Remedy:
     if not jobs.is_redrivable:
         text = _(
             "A redrive would run nothing: the arguments were erased, or a duplicate has "
-            "completed. To dismiss this problem, purge the dead jobs."
+            "completed. To dismiss this problem, delete the dead jobs."
         )
         return remedy(text)
     text = ngettext(

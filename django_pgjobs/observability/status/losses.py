@@ -110,7 +110,7 @@ def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str | Reme
 
 def _advice_on_dismissal() -> Remedy:
     text = _(
-        "If they are not needed, purge them. If this is normal, add the job's name to "
+        "If they are not needed, delete them. If this is normal, add the job's name to "
         '`PGJOBS["EXPECTED_CANCELLATIONS"]`.'
     )
     return remedy(text)

@@ -277,7 +277,7 @@ def a_dead_job_among_failing_ones(site, request):
     a_dead_job(site, request)
 
 
-@case(Kind.DEAD_JOBS, "purge the dead jobs", nearest="a_dead_job")
+@case(Kind.DEAD_JOBS, "delete the dead jobs", nearest="a_dead_job")
 def an_erased_dead_job(site, request):
     factories.dead_job(fingerprint="f", error_message=None, payload={"$erased": True})
 
