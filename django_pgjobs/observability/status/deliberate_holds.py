@@ -96,18 +96,22 @@ class DeliberateHolds:
     def _wait_of(self, queue: QueueState) -> timedelta | None:
         if queue.queue_name in self._held_queues:
             return None
-        if queue.workers and not queue.is_paused and self._may_have_capped_job(queue):
-            # Each job that a capped key lets through is late, and is pending for a moment.
-            return queue.oldest_ungated_age
-        return queue.oldest_pending_age
+        capped = self._tenants_at_capped_keys(queue) & {0, *queue.tenants}
+        if not capped or not queue.workers or queue.is_paused:
+            return queue.oldest_pending_age
+        # Each job that a capped key lets through is late, and is pending for a moment.
+        waits = [age for tenant, age in queue.longest_waits.items() if tenant not in capped]
+        if queue.oldest_ungated_age is not None:
+            waits.append(queue.oldest_ungated_age)
+        return max(waits, default=None)
 
-    def _may_have_capped_job(self, queue: QueueState) -> bool:
-        pending = {0, *queue.tenants}
-        return any(
-            jobs.queue_name == queue.queue_name and not pending.isdisjoint(jobs.tenant_ids)
+    def _tenants_at_capped_keys(self, queue: QueueState) -> set[int]:
+        return {
+            tenant
             for jobs in self._backlog.blocked
-            if jobs.gate in self._capped_gates
-        )
+            if jobs.gate in self._capped_gates and jobs.queue_name == queue.queue_name
+            for tenant in jobs.tenant_ids
+        }
 
 
 def _is_capped(occupancy: Occupancy) -> bool:

@@ -330,7 +330,7 @@ def read_symptoms(
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
             dead=dead,
             has_unchecked_dead=has_unchecked_dead,
-            refused=_read_refused_jobs(connection),
+            refused=_read_refused_jobs(connection, now),
             silent=silent,
             crashed=read_repeated_crashes(
                 connection,
@@ -350,7 +350,7 @@ def read_symptoms(
             slow_limits=settings.slow_limits,
             holds_fail=settings.holds_fail_health,
             mode=mode or read_server_mode(connection),
-            stalls=list_clock_stalls(connection),
+            stalls=list_clock_stalls(connection, now),
         )
 
 
@@ -363,8 +363,8 @@ def read_problems_of_tenants(
         waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
         blocked = read_blocked(connection, tenants)
         muted = list_muted_errors(connection, release=settings.current_release)
-        dead = _unmuted(_read_dead_jobs(connection, tenants), muted)
         now = read_now(connection)
+        dead = _unmuted(_read_dead_jobs(connection, now, tenants), muted)
         failures = read_failures(connection, now, tenants)
         since = now - DEAD_WITHIN
         expired = list_expired_jobs(connection, since=since, most=COUNT_AT_MOST, tenants=tenants)
@@ -410,6 +410,7 @@ def read_queue_states(
             oldest_pending_age=wait.age,
             oldest_ungated_age=wait.ungated_age,
             tenants=wait.tenants,
+            longest_waits=dict(zip(wait.longest_tenants, wait.longest_ages, strict=True)),
         )
         if (wait := by_queue.get(state.queue_name))
         else state
@@ -417,13 +418,14 @@ def read_queue_states(
     ]
 
 
-def _read_refused_jobs(connection: Executor) -> list[RefusedJobs]:
+def _read_refused_jobs(connection: Executor, now: datetime) -> list[RefusedJobs]:
     refused = list_refused_jobs(
         connection,
         fingerprint=NEEDS_NEWER_CODE,
         within=REFUSED_WITHIN,
         most=COUNT_AT_MOST,
         limit=READ_AT_MOST,
+        now=now,
     )
     return [
         dataclasses.replace(jobs, reason=public_reason(jobs.error_class, jobs.reason))
@@ -435,7 +437,7 @@ def _find_dead_jobs(
     connection: psycopg.Connection[Any], now: datetime
 ) -> tuple[list[DeadJobs], bool]:
     """Return the site's dead jobs, and whether customers' webhooks may hide others."""
-    found = _read_dead_jobs(connection)
+    found = _read_dead_jobs(connection, now)
     if not has_unchecked_dead_jobs(connection, found, since=now - DEAD_WITHIN):
         return found, False
     complete = search_all_dead_jobs(connection, within=DEAD_WITHIN, most=COUNT_AT_MOST)
@@ -445,10 +447,15 @@ def _find_dead_jobs(
 
 
 def _read_dead_jobs(
-    connection: Executor, tenants: Collection[int] | None = None
+    connection: Executor, now: datetime, tenants: Collection[int] | None = None
 ) -> list[DeadJobs]:
     return list_dead_jobs(
-        connection, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST, tenants=tenants
+        connection,
+        within=DEAD_WITHIN,
+        most=COUNT_AT_MOST,
+        limit=COUNT_AT_MOST,
+        tenants=tenants,
+        now=now,
     )
 
 

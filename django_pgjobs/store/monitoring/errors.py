@@ -117,11 +117,12 @@ def list_dead_jobs(
     limit: int,
     tenants: Collection[int] | None = None,
     examines_all: bool = False,
+    now: datetime | None = None,
 ) -> list[DeadJobs]:
     """Return the recently dead jobs, grouped by error."""
     only = None if tenants is None else list(tenants)
     params = {
-        "since": read_now(connection) - within,
+        "since": (now or read_now(connection)) - within,
         "tenants": only,
         "most": most,
         "examined": None if examines_all else DEAD_EXAMINED,
@@ -167,10 +168,16 @@ def count_dead_webhooks(connection: Executor, *, within: timedelta, most: int) -
 
 
 def list_refused_jobs(
-    connection: Executor, *, fingerprint: str, within: timedelta, most: int, limit: int
+    connection: Executor,
+    *,
+    fingerprint: str,
+    within: timedelta,
+    most: int,
+    limit: int,
+    now: datetime | None = None,
 ) -> list[RefusedJobs]:
     """Return jobs that no worker can run."""
-    since = read_now(connection) - within
+    since = (now or read_now(connection)) - within
     params = {"fingerprint": fingerprint, "since": since, "most": most, "limit": limit}
     return fetch_rows(connection, "observe/list_refused_jobs", params, RefusedJobs)
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
@@ -31,6 +31,7 @@ class QueueState:
         free: how many of the slots were free at the workers' last heartbeats.
         shrunk_for: the least memory, in bytes, of a worker that has reduced its slots to fit.
         resumes_in: the time until its pause ends; None if the pause has no end.
+        longest_waits: ``oldest_pending_age`` by tenant, for those that have waited longest.
     """
 
     queue_name: str
@@ -50,6 +51,7 @@ class QueueState:
     free: int = 0
     shrunk_for: int | None = None
     resumes_in: timedelta | None = None
+    longest_waits: Mapping[int, timedelta] = field(default_factory=dict[int, timedelta])
 
     @property
     def is_busy(self) -> bool:
@@ -68,6 +70,9 @@ class QueueWait:
     ungated_age: timedelta | None = None
     #: The tenant of the oldest job.
     first_tenant: int = 0
+    #: The hundred tenants that have waited longest, and how long each has.
+    longest_tenants: Sequence[int] = ()
+    longest_ages: Sequence[timedelta] = ()
 
 
 @dataclass(frozen=True, slots=True)

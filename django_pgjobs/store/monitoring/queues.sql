@@ -143,8 +143,8 @@ ORDER BY names.queue_name
 -- only by the wait time that its lower priority is worth.
 --
 -- Returns `queue_name`, `age` (how long the oldest job has been due), `ungated_age` (the same among the jobs that
--- have not waited for a limit or a group), `tenants` (their ids, without 0) and `first_tenant` (that of the oldest
--- job) for each queue that has pending jobs.
+-- have not waited for a limit or a group), `tenants` (their ids, without 0), `first_tenant` (that of the oldest
+-- job), and `longest_tenants` with their `longest_ages`, for each queue that has pending jobs.
 -- Index   jobs_active_claim
 
 -- In a kept epoch each tenant has a floor, below which
@@ -212,7 +212,9 @@ SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,
     @tenants_of(found) AS tenants,
     (array_agg(found.tenant_id ORDER BY found.scheduled_at))[1] AS first_tenant,
-    clock_timestamp() - min(found.ungated_at) AS ungated_age
+    clock_timestamp() - min(found.ungated_at) AS ungated_age,
+    (array_agg(found.tenant_id ORDER BY found.scheduled_at, found.tenant_id))[1:100] AS longest_tenants,
+    (array_agg(clock_timestamp() - found.scheduled_at ORDER BY found.scheduled_at, found.tenant_id))[1:100] AS longest_ages
 FROM found
 GROUP BY found.queue_name
 

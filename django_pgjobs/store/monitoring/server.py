@@ -123,9 +123,9 @@ def has_citus(connection: Executor) -> bool:
     return bool(fetch_value(connection, "observe/has_citus", {}))
 
 
-def list_clock_stalls(connection: Executor) -> list[ClockStall]:
+def list_clock_stalls(connection: Executor, now: datetime) -> list[ClockStall]:
     """Return what is waiting for the clock."""
-    params = {"since": read_now(connection) + _LEAST_JUMP, "sampled": _SAMPLED}
+    params = {"since": now + _LEAST_JUMP, "sampled": _SAMPLED}
     return fetch_rows(connection, "observe/list_clock_stalls", params, ClockStall)
 
 

@@ -26,7 +26,13 @@ WITH RECURSIVE walk AS (
                 ELSE jobs_active.held_by
             END AS family_end
         FROM jobs_active
-        WHERE jobs_active.held_by > CASE WHEN walk.step < %(gates_each)s::integer THEN walk.gate ELSE walk.family_end END
+        WHERE jobs_active.held_by > CASE
+                WHEN walk.step = 0 OR mod(walk.step, %(gates_each)s::integer) > 0 THEN walk.gate
+                -- A paused tenant's keys must not hide the other tenants: twice, it jumps only to the next tenant.
+                WHEN starts_with(walk.gate, @LIMIT_GATE) AND walk.step < 3 * %(gates_each)s::integer
+                THEN coalesce(substring(walk.gate FROM '^([^/]*/tenant -?[0-9]+),') || '-', walk.family_end)
+                ELSE walk.family_end
+            END
         ORDER BY jobs_active.held_by, jobs_active.tenant_id
         LIMIT 1
     ) AS next

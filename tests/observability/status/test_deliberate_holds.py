@@ -8,6 +8,7 @@ import pytest
 
 from django_pgjobs.models import JobWorker, Limit
 from django_pgjobs.models.internal import LimitOverride
+from django_pgjobs.observability.status import lateness
 from django_pgjobs.operations import pause, pause_job
 from tests import factories
 from tests.observability import backlogs as rows
@@ -171,3 +172,26 @@ def test_the_hold_of_a_move_is_a_problem(site, opted_in):
     site.execute("INSERT INTO tenant_holds (tenant_id, had_config) VALUES (7, false)")
 
     assert {kind for kind, _symptoms in tree_of(site)} == {"late_queue", "tenant_move"}
+
+
+@pytest.mark.parametrize("fields", [{"group_key": "g"}, {"held_cost": 1}])
+def test_a_capped_keys_pending_job_hides_no_other_tenants(site, opted_in, fields):
+    behind_override(per_period=1)
+    late(tenant_id=7, held_cost=1)
+    factories.pending_job(tenant_id=8, **fields)
+    assert tree_of(site) == []
+
+    late(tenant_id=9, **fields)
+    assert tree_of(site) == [("late_queue", [])]
+
+
+def test_the_many_keys_of_paused_tenants_hide_no_other_tenants(site, opted_in, monkeypatch):
+    monkeypatch.setattr(lateness, "GATES_EACH", 2)
+    for tenant in (6, 7):
+        LimitOverride.objects.create(gate=f"limit bank/tenant {tenant}", concurrency=0)
+        for key in range(7):
+            blocked(f"limit bank/tenant {tenant},{key}", tenant_id=tenant)
+    assert tree_of(site) == []
+
+    blocked("limit bank/tenant 70,1", tenant_id=70)
+    assert tree_of(site) == [("blocked", [])]
