@@ -6,15 +6,20 @@ from typing import Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin, messages
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
+from ..observability.tenant_names import with_labels
 from .common.base import ConfigAdmin
+from .lazy import views
 
 _NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
+
+#: The attribute in which a listed quota has its text.
+_LABEL: Final = "_pgjobs_label"
 
 
 class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -50,7 +55,7 @@ class QuotaAdmin(ConfigAdmin):
     form = QuotaForm
     change_list_template = "pgjobs/quotas.html"
     list_display = (
-        "__str__",
+        "subject",
         "below_priority",
         "max_enqueue_per_minute",
         "max_backlog",
@@ -59,6 +64,27 @@ class QuotaAdmin(ConfigAdmin):
         "pending_jobs",
     )
     ordering = ("tenant_id", "queue_name", "id")
+
+    @admin.display(description=Quota._meta.verbose_name)
+    def subject(self, quota: Quota) -> str:
+        """Return what the quota applies to."""
+        return str(getattr(quota, _LABEL, quota))
+
+    def get_changelist_instance(self, request: HttpRequest) -> Any:
+        """Label the tenants of the page's rows, with one query for all of them."""
+        changelist = super().get_changelist_instance(request)
+        names = views.tenant_labels.read_labels(request, map(str, changelist.result_list))
+        for quota in changelist.result_list:
+            setattr(quota, _LABEL, with_labels(str(quota), names))
+        return changelist
+
+    def render_change_form(
+        self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
+    ) -> HttpResponse:
+        """Show the tenant's name or key in the title."""
+        if quota := context.get("original"):
+            context["subtitle"] = views.tenant_labels.label_tenants(request, str(quota))
+        return super().render_change_form(request, context, *args, **kwargs)
 
     def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
         """Show the list, with a warning if quotas are turned off."""

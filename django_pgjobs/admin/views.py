@@ -11,7 +11,7 @@ from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
 from . import errors, tenant_caps, tenant_detail, tenant_pages, tenant_search, worker_pages
 from .audit import pages as audit_pages
-from .common import changelists, markup, tags, tenancy, timeouts
+from .common import changelists, markup, tags, tenancy, tenant_labels, timeouts
 from .confirmations import bulk
 from .gates import batch_pages, breaker_pages, limit_overrides, limit_pages, limit_pauses
 from .job_names import actions as name_actions
@@ -65,6 +65,7 @@ __all__ = [
     "tenancy",
     "tenant_caps",
     "tenant_detail",
+    "tenant_labels",
     "tenant_pages",
     "tenant_search",
     "timeouts",

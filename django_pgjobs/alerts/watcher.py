@@ -37,6 +37,8 @@ from ..observability.status.disruptions import find_write_problem
 from ..observability.status.health import READ_AT_MOST, Symptoms, read_symptoms
 from ..observability.status.lateness import GATES_EACH
 from ..observability.status.problems import COUNT_AT_MOST, Kind, Problem, key_of
+from ..observability.tenant_keys import public_names
+from ..observability.tenant_names import hashes_in, with_labels
 from ..shards import on_shard
 from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
@@ -259,9 +261,21 @@ class Watcher:
             interval=self._interval,
             database=self._settings.database,
         )
+        alerts = [self._label(alert) for alert in alerts]
         ledger.add(alerts, self._senders, now=now)
         ledger.expect_delivery(alerts, self._reporters, now=now)
         _log(alerts)
+
+    def _label(self, alert: Alert) -> Alert:
+        """Put tenants' names or keys in place of their hashed ids."""
+        try:
+            names = public_names(self._session.connection, hashes_in([alert.text, alert.detail]))
+        except psycopg.Error:
+            # The ledger already counts the alert as sent, so it must go out as it is.
+            return alert
+        return replace(
+            alert, text=with_labels(alert.text, names), detail=with_labels(alert.detail, names)
+        )
 
     def _send_heartbeat(self, ledger: Ledger, now: datetime) -> None:
         url, database = self._settings.alert_heartbeat_url, self._settings.database

@@ -7,12 +7,17 @@ A string key may be personal, such as an email address, so it takes ``shows_payl
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import Any, Final
 from uuid import UUID
+
+from django.db.models import QuerySet
+from django.db.models.fields.json import KT
 
 from ..conf import get_connection
 from ..models.jobs import BaseJob
 from ..parsing.tenants import HashedTenant, may_be_hash, with_stored_key
+from ..schema.job_meta import TENANT_KEY
+from ..store.execute import Executor
 from ..store.monitoring.server import read_in_time
 from ..store.monitoring.tenant_keys import StoredKey, read_keys_of_jobs, search_tenant_keys
 from .tenant_names import names_of
@@ -22,6 +27,9 @@ _READ_AT_MOST: Final = 10_000
 
 #: The attribute in which a job remembers what was read for it. Its page asks several times.
 _CACHE: Final = "_pgjobs_tenant_keys"
+
+#: The annotation that ``with_keys`` adds.
+_STORED: Final = "_pgjobs_stored_key"
 
 
 def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[int, str]:
@@ -35,6 +43,21 @@ def names_or_keys(tenant_ids: Iterable[int], *, shows_payloads: bool) -> dict[in
     return shown_keys(keys, shows_payloads=shows_payloads) | names
 
 
+def public_names(connection: Executor, tenant_ids: Iterable[int]) -> dict[int, str]:
+    """Like ``names_or_keys``, on a worker's own connection, and never with a string key."""
+    tenants = set(tenant_ids)
+    names = names_of(tenants, timeout="1s")
+    unnamed = sorted(tenants - names.keys())
+    keys = search_tenant_keys(connection, unnamed, most=_READ_AT_MOST) if unnamed else []
+    return shown_keys(keys, shows_payloads=False) | names
+
+
+def with_keys(jobs: QuerySet[Any]) -> QuerySet[Any]:
+    """Read each job together with its tenant's key, which saves ``keys_of_jobs`` its query."""
+    annotated: QuerySet[Any] = jobs.annotate(**{_STORED: KT(f"meta__{TENANT_KEY}")})
+    return annotated
+
+
 def names_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
     """Return the name of each job's tenant, or else the key that it was enqueued with."""
     names = names_of(job.tenant_id for job in jobs)
@@ -45,6 +68,9 @@ def names_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int,
 def keys_of_jobs(jobs: Sequence[BaseJob], *, shows_payloads: bool) -> dict[int, str]:
     """Return the key of each job's tenant, if its id is a hash."""
     hashed = [job for job in jobs if may_be_hash(job.tenant_id)]
+    for job in hashed:
+        if hasattr(job, _STORED):
+            setattr(job, _CACHE, [StoredKey(job.tenant_id, getattr(job, _STORED))])
     if unread := [job for job in hashed if not hasattr(job, _CACHE)]:
         found = _read(lambda: read_keys_of_jobs(get_connection(), [job.pk for job in unread]))
         for job in unread:

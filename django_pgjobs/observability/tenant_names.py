@@ -109,6 +109,12 @@ def with_labels(text: str, names: dict[int, str]) -> str:
     return _HASH.sub(label, text)
 
 
+def hashes_in(texts: Iterable[str]) -> set[int]:
+    """Return the numbers in some texts that ``with_labels`` would take for hashed ids."""
+    numbers = {int(number) for text in texts for number in _HASH.findall(text)}
+    return {number for number in numbers if may_be_hash(number) and number in _BIGINT}
+
+
 def names_of(tenant_ids: Iterable[int], *, timeout: str = "") -> dict[int, str]:
     """Return the tenants' names, with one call to the project's function for the whole page."""
     ids = sorted(set(tenant_ids) - {0})

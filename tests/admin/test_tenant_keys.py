@@ -9,13 +9,19 @@ import pytest
 from django.utils.html import strip_tags
 
 from django_pgjobs import tenant_number
+from django_pgjobs.conf import get_settings
+from django_pgjobs.models import JobWorker, Quota
+from django_pgjobs.observability.status.health import read_health
 from django_pgjobs.observability.tenant_names import with_labels
 from tests import factories
 from tests.admin.conftest import VIEW_ALL, url
 from tests.admin.costs import cost_of
 from tests.admin.navigation import page_of
 from tests.night import ADMIN
+from tests.observability.backlogs import SECOND, ago, running_for, site
 from tests.observability.findings import output_of
+
+__all__ = ["site"]
 
 pytestmark = pytest.mark.django_db
 
@@ -26,6 +32,10 @@ OWN = {"tenant_id": HASH, "meta": {"tenant_key": f"uuid:{KEY}"}}
 
 def names(ids):
     return {HASH: "Tea Shop"}
+
+
+def only_seven(user):
+    return [7]
 
 
 def shown(client, path):
@@ -70,6 +80,60 @@ def test_a_form_and_a_breaker_have_the_tenant_in_their_titles(viewer, label):
 
     for path in (url("tenantconfig", "change", HASH), url("breaker", "change", breaker.pk)):
         assert label in re.search("<h1.*?</h1>", viewer.get(path).text)[0], path
+
+
+def test_problems_breakers_quotas_and_audit_entries_have_no_hash(admin_client, label):
+    factories.dead_job(**OWN)
+    factories.BreakerFactory(name="api")
+    breaker = factories.BreakerFactory(name=f"api/tenant {HASH}", keyed_by="api", state="open")
+    quota = Quota.objects.create(tenant_id=HASH, max_backlog=5)
+    entry = factories.AuditEntryFactory(act="change tenant", subject=str(HASH))
+
+    for path in (
+        ADMIN,
+        *(
+            url("breaker"),
+            f"{url('breaker')}?q={KEY}",
+            f"{url('breaker', 'close')}?id={breaker.pk}",
+        ),
+        *(
+            url("auditentry"),
+            f"{url('auditentry')}?q={KEY}",
+            url("auditentry", "change", entry.pk),
+        ),
+        url("quota"),
+    ):
+        text = shown(admin_client, path)
+        assert (label in text, str(HASH) in text) == (True, False), path
+    assert f"tenant {label}" in shown(admin_client, url("quota", "change", quota.pk))
+
+
+def test_a_remedy_has_the_key_and_its_button_the_id(admin_client, site, label):
+    JobWorker.objects.update(concurrency=4)
+    for _ in range(4):
+        running_for(SECOND, **OWN)
+    factories.pending_job(scheduled_at=ago())
+
+    page = admin_client.get(ADMIN).text
+
+    assert f"cap tenant {label}" in page
+    assert f"cap/?tenant={HASH}" in page
+
+
+def test_json_keeps_the_id(connection):
+    factories.dead_job(**OWN)
+
+    assert f"Affects tenant {HASH}." in str(read_health(connection, get_settings()).as_dict())
+
+
+def test_a_text_reveals_no_key_of_another_tenant(client_of, settings):
+    settings.PGJOBS = {"OPERATOR_TENANTS": f"{__name__}.only_seven"}
+    factories.dead_job(**OWN)
+    factories.AuditEntryFactory(act="write schedule", subject=str(HASH), tenants=[7])
+
+    text = shown(client_of(*VIEW_ALL), url("auditentry"))
+
+    assert (str(KEY) in text, str(HASH) in text) == (False, True)
 
 
 def test_commands_print_no_hash(label):
@@ -133,6 +197,24 @@ def test_keys_cost_one_query_and_integer_tenants_none(viewer):
     job = blocked(f"limit api/tenant {HASH}")
     for path in (url("activejob"), url("activejob", "change", job.pk), page_of(HASH)):
         assert count_lookups(path) == 1, path
+
+
+def test_the_key_costs_a_jobs_page_no_query(viewer):
+    plain, hashed = (
+        cost_of(viewer, url("activejob", "change", factories.running_job(**fields).pk))
+        for fields in ({"tenant_id": 7}, OWN)
+    )
+
+    assert len(hashed.statements) == len(plain.statements)
+
+
+def test_problems_and_holds_share_the_query_for_keys(viewer):
+    factories.dead_job(**OWN)
+    factories.TenantConfigFactory(tenant_id=tenant_number("acme"), max_concurrent_jobs=0)
+
+    statements = cost_of(viewer, ADMIN).statements
+
+    assert sum("AS stored" in text for text, _time in statements) == 1
 
 
 def test_a_command_to_copy_keeps_the_id():

@@ -22,11 +22,14 @@ from ...administration.access.tenants import tenants_of
 from ...administration.bulk.work import count_ends
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
+from ...observability.tenant_names import tenant_in, with_labels
+from ...parsing.tenants import may_be_hash
 from ...shards import on_shard
 from ...store.redrives import Ends
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import admin_url, id_in
+from ..common.tenant_labels import read_labels
 from ..common.timeouts import with_timeout
 from ..jobs.filters import PERIODS
 from ..overview.pauses import read_redrive_pauses
@@ -80,6 +83,9 @@ class LogForm(forms.Form):
 def _mentioning(text: str) -> Q:
     """Return a filter that searches users, subjects and reasons and, for a number, job ids."""
     condition = Q(actor__iexact=text) | Q(subject__icontains=text) | Q(reason__icontains=text)
+    if may_be_hash(tenant := tenant_in(text)):
+        # The log shows a tenant's UUID, but stores its id.
+        condition |= Q(subject__contains=str(tenant))
     if (job_id := id_in(text)) is None:
         return condition
     has_job = Q(details__contains={"ids": [job_id]})
@@ -152,6 +158,7 @@ def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
         actions=sorted({(label_of(action), action) for _actor, action in names}),
         periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
         rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
+        tenant_names=read_labels(request, map(sentence_of, found[:_PAGE])),
         older=_older(request, found) if len(found) > _PAGE else None,
     )
 
@@ -171,10 +178,13 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
     if progress and progress.outcomes.unfinished:
         pauses = with_timeout(lambda: read_redrive_pauses(request, progress.action))
     ids = entry.details.get("ids", [])
+    sentence = sentence_of(entry)
+    tenant_names = read_labels(request, [sentence])
     return page.render(
         request,
         "pgjobs/entry.html",
-        title=capfirst(sentence_of(entry)),
+        title=capfirst(with_labels(sentence, tenant_names)),
+        tenant_names=tenant_names,
         entry=entry,
         shows_origins=_may_see_origins(request),
         progress=progress,

@@ -13,7 +13,7 @@ from ...administration.access.actors import shown
 from ...observability.durations import duration
 from ...observability.jobs.holds import reason_of
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import label_of
+from ...observability.tenant_names import label_of, with_labels
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
@@ -38,6 +38,7 @@ register.filter("sentence", sentence_of)
 register.filter("shorten", markup.shorten)
 register.filter("shows_tenants", shows_tenants)
 register.filter("tenant_label", label_of)
+register.filter("with_labels", with_labels)
 register.filter("without_controls", markup.without_controls)
 register.filter("without_dead_links", without_dead_links)
 register.filter("why", reason_of)

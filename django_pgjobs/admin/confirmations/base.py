@@ -21,6 +21,7 @@ from ...exceptions import OperationError, PermissionRequired
 from ...shards import on_shard
 from ..common.base import LinkedAdmin, reason_field
 from ..common.links import admin_url
+from ..common.tenant_labels import label_tenants
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
@@ -121,7 +122,11 @@ class RowConfirmation(Confirmation[T]):
         return self.confirm(page, request, row)
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
-        return self.prompt(row)._asdict() | {"back": admin_url(request, page.opts.model_name)}
+        prompt = self.prompt(row)
+        return prompt._asdict() | {
+            "title": label_tenants(request, str(prompt.title)),
+            "back": admin_url(request, page.opts.model_name),
+        }
 
     def perform(
         self, page: LinkedAdmin, request: HttpRequest, row: T, form: forms.Form
@@ -134,5 +139,5 @@ class RowConfirmation(Confirmation[T]):
         except OperationError as error:
             page.message_user(request, str(error), messages.WARNING)
         else:
-            page.message_user(request, message, messages.SUCCESS)
+            page.message_user(request, label_tenants(request, message), messages.SUCCESS)
         return HttpResponseRedirect(admin_url(request, page.opts.model_name))

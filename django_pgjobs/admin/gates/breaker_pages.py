@@ -10,11 +10,9 @@ from django.utils.translation import gettext as _
 
 from ...administration import operations
 from ...administration.access.actors import User, may
-from ...definitions.gates.keys import split_key
 from ...models import Breaker
-from ...observability.tenant_keys import names_or_keys
 from ...observability.tenant_names import with_labels
-from ..common.base import may_see_payloads
+from ..common.tenant_labels import read_labels
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..errors import ErrorRow, read_recent_errors
@@ -71,11 +69,11 @@ def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> 
     lines = with_timeout(lambda: describe_breakers([breaker]))
     names = lines[0].job_names if lines else breaker.job_names
     sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
-    tenant, _arguments = split_key(breaker.name.partition("/")[2])
-    tenant_names = names_or_keys([tenant or 0], shows_payloads=may_see_payloads(request))
+    tenant_names = read_labels(request, [breaker.name])
     return {
         "title": _("Breaker %(name)s") % {"name": with_labels(breaker.label, tenant_names)},
         "breaker": breaker,
+        "tenant_names": tenant_names,
         "line": lines[0] if lines else None,
         "job_names": names,
         "sees_errors": sees_errors,

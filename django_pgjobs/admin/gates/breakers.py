@@ -63,4 +63,5 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyListPage):
                 self.message_user(request, str(error), messages.WARNING)
             else:
                 text = _("Breaker %(name)s now lets a few jobs through.") % {"name": breaker.label}
+                text = views.tenant_labels.label_tenants(request, text)
                 self.message_user(request, text, messages.SUCCESS)

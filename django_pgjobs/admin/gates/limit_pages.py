@@ -21,7 +21,7 @@ from ...definitions.gates.keys import shared_key, split_key
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration, local_time
 from ...observability.tenant_keys import names_or_keys
-from ...observability.tenant_names import label_of, tenant_in
+from ...observability.tenant_names import hashes_in, label_of, tenant_in
 from ...parsing.tenants import tenant_of_text
 from ...schema.gate_names import GROUP, LIMIT
 from ...store.monitoring.gates import count_held
@@ -96,15 +96,16 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     limits = with_timeout(lambda: _search_limits(request, text)) if may_see[Limit] else None
     jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     groups = None if jobs is None else with_timeout(lambda: _read_groups(request, jobs, text))
-    tenants = [tenant for _gate, tenant, _key, _jobs in groups or ()]
+    breakers = with_timeout(lambda: _read_breakers(request, text)) if may_see[Breaker] else None
+    tenants = hashes_in(line.breaker.name for line in breakers or ())
+    tenants.update(tenant for _gate, tenant, _key, _jobs in groups or ())
     names = _read_names(request, [row.key for row in limits or ()], tenants)
     return {
         "groups": None if groups is None else _label_groups(groups, names),
         "title": _("Limits"),
         "heading": _("Circuit breakers and limits"),
-        "breakers": with_timeout(lambda: _read_breakers(request, text))
-        if may_see[Breaker]
-        else None,
+        "breakers": breakers,
+        "tenant_names": names,
         "limits": None if limits is None else _label_limits(limits, names),
         "text": text,
         "may_see_breakers": may_see[Breaker],
@@ -139,8 +140,11 @@ def _read_breakers(request: HttpRequest, text: str) -> Paged[BreakerLine]:
     """Return the declared breakers and their keys that are not closed. Closed ones come last."""
     is_closed = Q(state=Breaker.State.CLOSED)
     declared = Breaker.objects.filter(keyed_by=None).values("pk")
+    matches = Q(name__icontains=text)
+    if tenant := tenant_in(text):
+        matches |= Q(name__contains=str(tenant))
     rows = Breaker.objects.filter(
-        Q(keyed_by=None) | (Q(keyed_by__in=declared) & ~is_closed), name__icontains=text
+        Q(keyed_by=None) | (Q(keyed_by__in=declared) & ~is_closed), matches
     )
     ranked = rows.alias(is_closed=is_closed).order_by("is_closed", "name")
     breakers = Pager(request, _SHOWN, "breakers").read(ranked)

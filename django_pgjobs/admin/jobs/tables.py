@@ -19,6 +19,7 @@ from ...administration.access.tenants import tenants_of, within
 from ...conf import get_connection
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
+from ...observability.tenant_keys import with_keys
 from ...store.monitoring.server import read_only
 from ..common.base import is_storable
 
@@ -53,7 +54,8 @@ def find_visible_job(
     site: AdminSite, request: HttpRequest, job_id: int
 ) -> ActiveJob | CompletedJob | None:
     """Return a job from either table, or None if the user may not see it."""
-    return find_among(visible_jobs(site, request), job_id) if is_storable(job_id) else None
+    tables = {model: with_keys(jobs) for model, jobs in visible_jobs(site, request).items()}
+    return find_among(tables, job_id) if is_storable(job_id) else None
 
 
 def is_narrowed(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:

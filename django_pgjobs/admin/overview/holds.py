@@ -12,7 +12,6 @@ from django.http import HttpRequest
 from django.utils.translation import gettext as _
 
 from ...administration.access.actors import may, shown
-from ...administration.operations import PAUSE_QUEUE
 from ...administration.operations.limits import CHANGE_LIMIT
 from ...administration.operations.tenant_caps import CHANGE_TENANT
 from ...conf import PgJobsSettings
@@ -21,17 +20,17 @@ from ...observability.durations import duration
 from ...observability.status.health import Symptoms, read_symptoms
 from ...observability.status.lateness import GATES_EACH, is_late
 from ...observability.status.problems import COUNT_AT_MOST, Kind, Problem, counted
-from ...observability.tenant_keys import names_or_keys
 from ...observability.tenant_names import label_of
 from ...schema.gate_names import LIMIT, PAUSE
 from ...store.monitoring.holds import StoredHold, list_holds
+from ...store.monitoring.queues import QueueState
 from ...store.monitoring.server import ServerMode
 from ...store.monitoring.stuck import BlockedJobs
-from ..common.base import may_see_payloads
+from ...store.pauses import JobPauseState
 from ..common.links import admin_url
-from ..common.timeouts import with_timeout
 from ..gates.limit_pages import label_key
 from ..tenant_caps import describe_cap
+from .pauses import PauseNotice, describe_paused_name, describe_paused_queue
 
 #: How many holds of each kind are read, and how far a tenant's pending jobs are counted.
 _READ_AT_MOST: Final = 20
@@ -113,8 +112,16 @@ def _overrides_of(gate: str) -> set[str]:
     return {gate, limit, f"{limit}/{shared_key({}, (), tenant_id=tenant)}"}
 
 
+def visible_holds(request: HttpRequest, health: SymptomsWithHolds | None) -> list[StoredHold]:
+    """Return the holds on limits, keys and tenants that the user may see."""
+    return [hold for hold in health.holds if _may_view(request, hold)] if health else []
+
+
 def describe_holds(
-    request: HttpRequest, health: SymptomsWithHolds | None, problems: Collection[Problem]
+    request: HttpRequest,
+    health: SymptomsWithHolds | None,
+    problems: Collection[Problem],
+    names: dict[int, str],
 ) -> list[HoldNotice]:
     """Return the holds that the user may see and no problem shows, the largest backlog first."""
     if health is None:
@@ -122,8 +129,7 @@ def describe_holds(
     notices: list[HoldNotice] = []
     if may(request.user, "django_pgjobs.view_activejob"):
         notices += _of_pauses(request, health, {(one.kind, one.name) for one in problems})
-    holds = [hold for hold in health.holds if _may_view(request, hold)]
-    names = _read_names(request, holds)
+    holds = visible_holds(request, health)
     paused = {LIMIT + hold.subject for hold in holds if hold.is_pause and "/" in hold.subject}
     for hold in holds:
         gate = LIMIT + hold.subject
@@ -140,15 +146,8 @@ def _may_view(request: HttpRequest, hold: StoredHold) -> bool:
     return may(request.user, f"django_pgjobs.view_{model}")
 
 
-def _read_names(request: HttpRequest, holds: Sequence[StoredHold]) -> dict[int, str]:
-    tenants = {tenant for tenant in map(_tenant_of, holds) if tenant}
-    if not tenants:
-        return {}
-    shows = may_see_payloads(request)
-    return with_timeout(lambda: names_or_keys(tenants, shows_payloads=shows)) or {}
-
-
-def _tenant_of(hold: StoredHold) -> int | None:
+def tenant_of(hold: StoredHold) -> int | None:
+    """Return the tenant that a hold applies to, if any."""
     tenant, _arguments = split_key(hold.subject.partition("/")[2])
     return hold.tenant_id or tenant
 
@@ -156,36 +155,41 @@ def _tenant_of(hold: StoredHold) -> int | None:
 def _of_pauses(
     request: HttpRequest, health: Symptoms, reported: Collection[tuple[Kind, str]]
 ) -> Iterator[HoldNotice]:
-    may_resume = may(request.user, PAUSE_QUEUE)
     for pause in health.pauses:
         name = pause.job_name
         if (Kind.PAUSED_JOB, name) not in reported:
             blocked = [jobs for jobs in health.backlog.blocked if jobs.gate == PAUSE + name]
-            yield HoldNotice(
-                text=_("%(job)s is paused.") % {"job": name},
-                actor=pause.paused_by,
-                reason=pause.pause_reason,
-                age=pause.paused_for,
+            yield _of_pause(
+                describe_paused_name(request, name, pause.pause_reason),
+                pause,
                 jobs=sum(jobs.jobs for jobs in blocked),
                 has_more=any(jobs.has_more for jobs in blocked),
-                label=_("Resume…"),
-                url=admin_url(request, "activejob", "resume-job", job=name) if may_resume else "",
-                ends_in=pause.resumes_in,
             )
     for queue in health.queues:
         name = queue.queue_name
         if queue.is_paused and (Kind.PAUSED_QUEUE, name) not in reported:
-            yield HoldNotice(
-                text=_("Queue %(queue)s is paused.") % {"queue": name},
-                actor=queue.paused_by,
-                reason=queue.pause_reason,
-                age=queue.paused_for,
+            yield _of_pause(
+                describe_paused_queue(request, name, queue.pause_reason),
+                queue,
                 jobs=queue.pending,
                 has_more=queue.pending >= COUNT_AT_MOST,
-                label=_("Resume…"),
-                url=admin_url(request, "queueconfig", "resume", queue=name) if may_resume else "",
-                ends_in=queue.resumes_in,
             )
+
+
+def _of_pause(
+    notice: PauseNotice, pause: JobPauseState | QueueState, *, jobs: int, has_more: bool
+) -> HoldNotice:
+    return HoldNotice(
+        text=notice.text,
+        actor=pause.paused_by,
+        reason=notice.reason,
+        age=pause.paused_for,
+        jobs=jobs,
+        has_more=has_more,
+        label=_("Resume…"),
+        url=notice.resume,
+        ends_in=pause.resumes_in,
+    )
 
 
 def _of_limit(

@@ -30,11 +30,12 @@ from ...observability.status.problems import Kind, Problem, counted
 from ...observability.status.remedies import remedy
 from ...observability.status.site_problems import problems_of_locks
 from ...observability.tenant_keys import shown_keys
-from ...observability.tenant_names import names_of
+from ...observability.tenant_names import hashes_in, names_of
 from ...producer.options import aware
 from ...states import JobStatus
 from ...store.history import CLOCK_SKEW
 from ...store.maintenance.database_state import ServerState, inspect_server
+from ...store.monitoring.holds import StoredHold
 from ...store.monitoring.server import ServerMode, read_now
 from ...store.monitoring.statistics import read_periods
 from ...store.monitoring.tenant_keys import StoredKey
@@ -44,12 +45,14 @@ from ..common.charts import Chart, chart_of_counts, chart_of_times
 from ..common.links import admin_url
 from ..common.markup import short_class
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
+from ..common.tenant_labels import read_labels
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_recent_errors
 from ..job_names.figures import DAY, HOUR, Span
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible, name_to_pause
-from .holds import SymptomsWithHolds, describe_holds, read_with_holds
+from .heartbeat import is_heartbeat_withheld
+from .holds import SymptomsWithHolds, describe_holds, read_with_holds, tenant_of, visible_holds
 from .hosts import read_hosts
 from .totals import read_totals
 from .webhooks import read_dead_webhooks
@@ -94,8 +97,27 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         page = _overview_of_shards(request, shard_of_page(request))
     else:
         page = _overview(request)
+    if "health" not in page:
+        # The page's shard is down.
+        return page
     problems = [problem for problem, _fix in page["problems"]]
-    return page | {"holds": describe_holds(request, page.get("health"), problems)}
+    holds = visible_holds(request, page["health"])
+    names = _read_names(request, problems, holds)
+    return page | {
+        "problems": [(problem.labeled(names), fix) for problem, fix in page["problems"]],
+        "holds": describe_holds(request, page["health"], problems, names),
+    }
+
+
+def _read_names(
+    request: HttpRequest, problems: list[Problem], holds: list[StoredHold]
+) -> dict[int, str]:
+    """Return the names or keys of the tenants of both, with one query for the keys."""
+    texts = [str(problem) for problem in problems]
+    tenants = {tenant for tenant in map(tenant_of, holds) if tenant}
+    if not tenants and not hashes_in(texts):
+        return {}
+    return with_timeout(lambda: read_labels(request, texts, tenants)) or {}
 
 
 def overview_title(request: HttpRequest) -> str:
@@ -219,6 +241,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "request": request,
         "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
         "retrying": _describe_retries(health) if health else "",
+        "is_heartbeat_withheld": health is not None and is_heartbeat_withheld(),
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),

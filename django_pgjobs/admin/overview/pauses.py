@@ -32,19 +32,28 @@ def describe_pauses(
     """Return a notice for each paused job name and queue, if the user may see jobs."""
     if not may(request.user, "django_pgjobs.view_activejob"):
         return []
-    sees_all, may_resume = tenants_of(request.user) is None, may(request.user, PAUSE_QUEUE)
-    notices: list[PauseNotice] = []
+    return [
+        *(describe_paused_name(request, pause.job_name, pause.pause_reason) for pause in names),
+        *(describe_paused_queue(request, queue.pk, queue.pause_reason) for queue in queues),
+    ]
 
-    def add(text: str, reason: str, url: str) -> None:
-        notices.append(PauseNotice(text, reason if sees_all else "", url if may_resume else ""))
 
-    for pause in names:
-        url = admin_url(request, "activejob", "resume-job", job=pause.job_name)
-        add(_("%(job)s is paused.") % {"job": pause.job_name}, pause.pause_reason, url)
-    for queue in queues:
-        url = admin_url(request, "queueconfig", "resume", queue=queue.pk)
-        add(_("Queue %(queue)s is paused.") % {"queue": queue.pk}, queue.pause_reason, url)
-    return notices
+def describe_paused_name(request: HttpRequest, name: str, reason: str) -> PauseNotice:
+    """Return the notice of a paused job name."""
+    url = admin_url(request, "activejob", "resume-job", job=name)
+    return _notice(request, _("%(job)s is paused.") % {"job": name}, reason, url)
+
+
+def describe_paused_queue(request: HttpRequest, name: str, reason: str) -> PauseNotice:
+    """Return the notice of a paused queue."""
+    url = admin_url(request, "queueconfig", "resume", queue=name)
+    return _notice(request, _("Queue %(queue)s is paused.") % {"queue": name}, reason, url)
+
+
+def _notice(request: HttpRequest, text: str, reason: str, url: str) -> PauseNotice:
+    sees_all = tenants_of(request.user) is None
+    may_resume = may(request.user, PAUSE_QUEUE)
+    return PauseNotice(text, reason if sees_all else "", url if may_resume else "")
 
 
 def read_redrive_pauses(request: HttpRequest, action: BulkAct) -> list[PauseNotice]:

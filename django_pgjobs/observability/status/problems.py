@@ -18,7 +18,7 @@ from django.utils.translation import ngettext
 
 from ..database.findings import grouped
 from ..durations import duration, local_time
-from ..tenant_names import label_of, names_of
+from ..tenant_names import label_of, names_of, with_labels
 from .remedies import Remedy
 
 #: Job counts stop at this number.
@@ -173,6 +173,16 @@ class Problem:
     def facts(self) -> str:
         """The start of ``detail``: who is affected, since when, and why."""
         return self.detail.removesuffix(" ".join(map(str, self.remedies))).rstrip()
+
+    def labeled(self, names: dict[int, str]) -> Problem:
+        """Return this problem with tenants' names or keys in place of their hashed ids."""
+        return replace(
+            self,
+            text=with_labels(self.text, names),
+            consequences=tuple(one.labeled(names) for one in self.consequences),
+        ).with_detail(
+            with_labels(self.facts, names), *(one.labeled(names) for one in self.remedies)
+        )
 
     def with_detail(self, *sentences: str | Remedy) -> Problem:
         """Return this problem with another detail, in which the facts precede the remedies."""

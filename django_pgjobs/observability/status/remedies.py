@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
+from ..tenant_names import with_labels
+
 
 class Action(Enum):
     """A remedy that has a button in the admin."""
@@ -45,6 +47,11 @@ class Remedy:
         """Yield each part, and whether it is code."""
         for position, part in enumerate(self.parts):
             yield part, position % 2 == 1
+
+    def labeled(self, names: dict[int, str]) -> Remedy:
+        """Return this remedy with tenants' names or keys in its prose. Code keeps their ids."""
+        parts = (part if is_code else with_labels(part, names) for part, is_code in self.spans())
+        return replace(self, parts=tuple(parts))
 
     def applied_by(self, action: Action, **arguments: object) -> Remedy:
         """Return this remedy with a button."""

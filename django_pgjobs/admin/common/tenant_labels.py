@@ -1,0 +1,28 @@
+"""Tenants' names or keys in place of the hashed ids in a text, such as a breaker's name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from django.http import HttpRequest
+
+from ...administration.access.tenants import tenants_of
+from ...observability.tenant_keys import names_or_keys
+from ...observability.tenant_names import hashes_in, with_labels
+from .base import may_see_payloads
+
+
+def read_labels(
+    request: HttpRequest, texts: Iterable[str], others: Iterable[int] = ()
+) -> dict[int, str]:
+    """Return what the user may see of the tenants in some texts, and of some ``others``."""
+    tenants = hashes_in(texts).union(others)
+    if tenants and (own := tenants_of(request.user)) is not None:
+        # A user can write any number into a text, such as the name of a schedule.
+        tenants &= own
+    return names_or_keys(tenants, shows_payloads=may_see_payloads(request))
+
+
+def label_tenants(request: HttpRequest, text: str) -> str:
+    """Return one text with its tenants' labels. A text without a hash costs no query."""
+    return with_labels(text, read_labels(request, [text]))

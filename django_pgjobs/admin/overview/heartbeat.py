@@ -1,0 +1,25 @@
+"""Whether the outside monitor is calling because alerts can't be delivered."""
+
+from __future__ import annotations
+
+import json
+
+from django.db.models.functions import Now
+
+from ...alerts.ledger import Ledger
+from ...conf import get_settings, get_shards
+from ...models.internal import AlertState
+from ..common.timeouts import with_timeout
+
+
+def is_heartbeat_withheld() -> bool:
+    """Return whether the heartbeat has stopped, because no channel has delivered an alert."""
+    settings = get_settings()
+    # Only the first database has a heartbeat.
+    if not settings.alert_heartbeat_url or get_shards()[settings.database].number:
+        return False
+    row = with_timeout(AlertState.objects.values_list("state", Now()).first)
+    if row is None:
+        return False
+    state, now = row
+    return Ledger.from_json(json.dumps(state)).is_unheard(now, settings.alert_interval)
