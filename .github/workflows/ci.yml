@@ -26,7 +26,7 @@ jobs:
         part: >-
           ${{ fromJSON(github.event_name == 'schedule' &&
           '["exhaustive 1", "exhaustive 2", "exhaustive 3", "exhaustive 4", "exhaustive 5", "exhaustive 6", "versions"]' ||
-          '["tests", "thorough", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py315-core"]') }}
+          '["tests", "thorough", "compatibility", "docs", "py311-lowest", "py315-django61-pg15", "py314t-core"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 120
     container:
